@@ -152,23 +152,69 @@ impl Client {
     /// Tells a recovered cluster to permanently stop its old members. They stop later; see
     /// [`Self::fence_status`].
     pub async fn fence(&self) -> Result<v1::FenceStatus, Error> {
-        let request = v1::FenceRequest { dismiss: false };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
-        Ok(response.status.unwrap_or_default())
+        self.change_fence(v1::FenceRequest::default()).await
+    }
+
+    /// Like [`Self::fence`], but only for one recovery. First calls [`Self::recovery_status`].
+    pub async fn fence_recovery(&self, id: u64) -> Result<v1::FenceStatus, Error> {
+        let request = v1::FenceRequest {
+            dismiss: false,
+            recovery_id: Some(id),
+        };
+        self.change_fence(request).await
     }
 
     /// Tells a recovered cluster to stop waiting for its old voters, because they are destroyed.
     pub async fn dismiss_fence(&self) -> Result<v1::FenceStatus, Error> {
-        let request = v1::FenceRequest { dismiss: true };
+        let request = v1::FenceRequest {
+            dismiss: true,
+            recovery_id: None,
+        };
+        self.change_fence(request).await
+    }
+
+    /// Like [`Self::dismiss_fence`], but only for one recovery. First calls [`Self::recovery_status`].
+    pub async fn dismiss_recovery(&self, id: u64) -> Result<v1::FenceStatus, Error> {
+        let request = v1::FenceRequest {
+            dismiss: true,
+            recovery_id: Some(id),
+        };
+        self.change_fence(request).await
+    }
+
+    async fn change_fence(&self, request: v1::FenceRequest) -> Result<v1::FenceStatus, Error> {
+        // An older server would ignore the ID, and act on other recoveries.
+        if let Some(id) = request.recovery_id {
+            self.recovery_status(id).await?;
+        }
+
         let response = self.invoke(Idempotency::Repeatable, request).await?;
         Ok(response.status.unwrap_or_default())
     }
 
     /// Returns the cluster's recoveries, and whether their old members are fenced.
     pub async fn fence_status(&self) -> Result<v1::FenceStatus, Error> {
-        let request = v1::GetFenceRequest {};
+        let request = v1::GetFenceRequest::default();
         let response = self.invoke(Idempotency::Repeatable, request).await?;
         Ok(response.status.unwrap_or_default())
+    }
+
+    /// Like [`Self::fence_status`], but fails unless the cluster has this recovery. The status is
+    /// confirmed only if that recovery is.
+    pub async fn recovery_status(&self, id: u64) -> Result<v1::FenceStatus, Error> {
+        let request = v1::GetFenceRequest {
+            recovery_id: Some(id),
+        };
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let status = response.status.unwrap_or_default();
+
+        if id == 0 || !status.recoveries.iter().any(|recovery| recovery.id == id) {
+            return Err(Error::config(
+                "the server runs an older release that has no recovery IDs; check the address, \
+                 and then upgrade the server or omit the ID",
+            ));
+        }
+        Ok(status)
     }
 
     /// Returns the metrics of the node at the first address, in the OpenMetrics text format.

@@ -24,6 +24,7 @@ pub mod peers;
 mod read_memo;
 pub mod reads;
 pub mod recover;
+mod removal;
 pub mod resolver;
 pub mod rocks;
 pub mod snapshot;

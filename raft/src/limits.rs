@@ -10,6 +10,8 @@ pub use tenure_proto::CLUSTER_VERSION;
 pub const NON_VOTER_CLUSTER_VERSION: u32 = 6;
 /// The cluster version from which members can be fenced, and a non-voter can be recovered.
 pub const FENCE_CLUSTER_VERSION: u32 = 7;
+/// The cluster version from which a member stores its removal.
+pub const REMOVAL_CLUSTER_VERSION: u32 = 8;
 /// The `format` of a non-voter's join request. An earlier release rejects it, where it would otherwise
 /// ignore the role and make the node a voter.
 pub const NON_VOTER_JOIN_FORMAT: u32 = 2;

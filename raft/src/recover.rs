@@ -33,6 +33,7 @@ use crate::{
     limits::{FENCE_CLUSTER_VERSION, FORMAT},
     log::{self, LogError},
     node::INITIAL_MEMBERS_FILE,
+    removal,
     state::{AppliedInfo, NoObserver},
     storage::{self, Inspection, OpenError},
     txn::Op,
@@ -106,6 +107,9 @@ pub struct SurvivingNode {
     cluster_version: u32,
     is_non_voter: bool,
     is_fenced: bool,
+    is_removed: bool,
+    /// The first revision after the recovery.
+    first_revision: u64,
     complete_until_ms: Option<u64>,
     opened_ms: u64,
 }
@@ -132,7 +136,12 @@ impl SurvivingNode {
         replay(&mut found, last_log_id).await?;
 
         let is_fenced = fence::file::load(data_dir)?.is_some();
-        check_membership(&found, identity.node_id, is_fenced)?;
+        let is_removed = removal::is_stored(data_dir)?
+            || is_leaving(found.membership.membership(), identity.node_id);
+        check_membership(&found, identity.node_id, is_fenced || is_removed)?;
+
+        let first_revision = batch::first_restored_revision(found.applied.revision)
+            .ok_or_else(|| io::Error::other("failed to generate random bytes"))?;
 
         let membership = found.membership.membership();
         let complete_until = completeness::load(data_dir);
@@ -150,6 +159,8 @@ impl SurvivingNode {
             cluster_version: found.cluster_version,
             is_non_voter,
             is_fenced,
+            is_removed,
+            first_revision,
             // A copy of a running node's directory can have an older log than this record.
             complete_until_ms: complete_until
                 .filter(|(_, log_id)| is_non_voter && *log_id <= last_log_id)
@@ -190,9 +201,19 @@ impl SurvivingNode {
         self.is_fenced
     }
 
+    /// Returns whether the node knows that its cluster removed it, or had begun to.
+    pub fn is_removed(&self) -> bool {
+        self.is_removed
+    }
+
+    /// Returns the ID that the recovery will have. There is none below cluster version 7.
+    pub fn recovery_id(&self) -> Option<u64> {
+        (self.cluster_version >= FENCE_CLUSTER_VERSION).then_some(self.first_revision)
+    }
+
     /// Returns whether the recovered cluster will be able to fence the other members.
     pub fn can_fence(&self) -> bool {
-        self.cluster_version >= FENCE_CLUSTER_VERSION && self.members.len() > 1
+        self.recovery_id().is_some() && self.members.len() > 1 && !self.is_removed
     }
 
     /// Returns a time before which the node has every acknowledged write, in milliseconds since the
@@ -248,12 +269,17 @@ impl SurvivingNode {
 
         // Only now can the node no longer count for its old cluster's quorum.
         completeness::remove(&self.data_dir)?;
+        removal::clear(&self.data_dir)?;
         Ok(fence::file::remove(&self.data_dir)?)
     }
 
     fn record(&self, id: u64) -> wire::Recovery {
         let mut members = self.members.clone();
         let survivor = members.remove(&self.identity.node_id);
+        if !self.can_fence() {
+            members.clear();
+        }
+
         let old_member = |member| wire::OldMember {
             node: Some(codec::member_to_proto(member)),
             ..wire::OldMember::default()
@@ -289,15 +315,13 @@ impl SurvivingNode {
         let nodes = BTreeMap::from([(own_id, own_member)]);
         let membership = Membership::new(vec![BTreeSet::from([own_id])], nodes);
 
-        let first_revision = batch::first_restored_revision(self.applied.revision)
-            .ok_or_else(|| io::Error::other("failed to generate random bytes"))?;
-        if self.can_fence() {
-            writes.push(fence::record::put(&self.record(first_revision)));
+        if let Some(id) = self.recovery_id() {
+            writes.push(fence::record::put(&self.record(id)));
         }
 
         let command = wire::Command {
             format: FORMAT,
-            first_revision,
+            first_revision: self.first_revision,
             transactions: vec![batch::encode(writes)],
             time_ms: self.applied.time_ms,
             time_ahead_ms: self.applied.time_ahead_ms,
@@ -323,7 +347,7 @@ impl SurvivingNode {
 fn check_membership(
     found: &Inspection,
     own_id: NodeId,
-    is_fenced: bool,
+    is_out_of_service: bool,
 ) -> Result<(), RecoverError> {
     let membership = found.membership.membership();
     let own_member = membership
@@ -336,11 +360,22 @@ fn check_membership(
     {
         return Err(RecoverError::NonVoter(found.cluster_version));
     }
-    if membership.nodes().count() == 1 && !is_fenced {
+    if membership.nodes().count() == 1 && !is_out_of_service {
         return Err(RecoverError::AlreadySoleMember);
     }
 
     Ok(())
+}
+
+/// Returns whether a membership is the first step of a voter's removal. The voter does not receive
+/// the second step. A demotion differs in that its first step changes the role.
+fn is_leaving(membership: &Membership, id: NodeId) -> bool {
+    let [old, new] = membership.get_joint_config().as_slice() else {
+        return false;
+    };
+    let role = membership.get_node(&id).map(|member| member.role);
+
+    old.contains(&id) && !new.contains(&id) && role == Some(Role::Voter)
 }
 
 /// Returns whether a member has a non-voter's role, or had it before an unfinished promotion.
@@ -386,4 +421,35 @@ async fn replay(found: &mut Inspection, last: LogId) -> io::Result<()> {
     }
 
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_removal_makes_a_voter_leave() {
+        for (old, new, non_voter, expected) in [
+            (&[1, 2][..], &[1][..], false, true),
+            (&[1, 2], &[1], true, false),
+            (&[1], &[1, 2], false, false),
+            (&[1, 2], &[2], false, false),
+            (&[1], &[1, 3], false, false),
+        ] {
+            let nodes = [1, 2, 3].map(|id| {
+                let role = Role::from_non_voter(non_voter && id == 2);
+                (
+                    id,
+                    Member {
+                        role,
+                        ..Member::default()
+                    },
+                )
+            });
+            let voters = [old, new].map(|ids| ids.iter().copied().collect());
+            let membership = Membership::new(voters.to_vec(), BTreeMap::from(nodes)).unwrap();
+
+            assert_eq!(is_leaving(&membership, 2), expected, "{old:?} to {new:?}");
+        }
+    }
 }

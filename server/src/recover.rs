@@ -29,10 +29,11 @@ pub async fn recover(survivor: SurvivingNode, hold_expiration: bool) -> Result<(
     survivor.make_sole_member(writes).await
 }
 
-/// Returns whether a recovery holds expiration. It always does for a non-voter or a fenced node,
-/// because another cluster may be serving. Scripts that recover a voter would never resume it.
+/// Returns whether a recovery holds expiration. It always does for a non-voter and for a fenced or
+/// removed node, because another cluster may be serving. Scripts that recover a voter would never
+/// resume it.
 pub fn holds_expiration(survivor: &SurvivingNode, is_requested: bool) -> bool {
-    is_requested || survivor.is_non_voter() || survivor.is_fenced()
+    is_requested || survivor.is_non_voter() || survivor.is_fenced() || survivor.is_removed()
 }
 
 /// Writes the only row of an unencrypted table.

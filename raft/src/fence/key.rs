@@ -1,9 +1,9 @@
-//! Signs and verifies notices and receipts.
+//! Signs and verifies notices, receipts and histories.
 
 use aws_lc_rs::hmac;
 use bytes::Bytes;
 use prost::Message;
-use tenure_proto::internal::{FenceNotice, FenceReceipt};
+use tenure_proto::internal::{FenceNotice, FenceReceipt, RecoveryHistory};
 
 const TAG_BYTES: usize = 32;
 
@@ -18,6 +18,10 @@ impl Signed for FenceNotice {
 
 impl Signed for FenceReceipt {
     const DOMAIN: &[u8] = b"R";
+}
+
+impl Signed for RecoveryHistory {
+    const DOMAIN: &[u8] = b"H";
 }
 
 /// A key that only unsealed nodes have, so that a stolen disk can neither fence nor confirm.

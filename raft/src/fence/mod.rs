@@ -7,10 +7,11 @@
 
 pub(crate) mod confirmation;
 pub(crate) mod file;
+pub(crate) mod history;
 mod key;
 pub(crate) mod record;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use self::key::decode_unverified;
-pub use self::{key::FenceKey, record::awaits_fence};
+pub use self::{key::FenceKey, record::{awaits_fence, can_fence, is_unresolved}};

@@ -1,17 +1,14 @@
 //! The state's records of recoveries. Like the membership, they belong to the cluster: a snapshot
 //! does not contain them, and a restore keeps them.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use prost::Message;
 use tenure_proto::internal::{FenceNotice, FenceProgress, FenceReceipt, Recovery};
 
-use super::{FenceKey, confirmation};
+use super::{FenceKey, confirmation, history};
 use crate::{
     codec,
     txn::Op,
-    types::NodeId,
     view::{View, ViewError},
 };
 
@@ -32,9 +29,10 @@ pub(crate) fn read_all(view: &View) -> Result<Vec<Recovery>, ViewError> {
     let mut start = RANGE.0.to_vec();
 
     while let Some((key, record)) = view.scan(&start, RANGE.1, 1)?.pop() {
-        let recovery: Recovery = codec::decode("recovery record", record.value)?;
+        let mut recovery: Recovery = codec::decode("recovery record", record.value)?;
         codec::check_format("recovery record", recovery.format)?;
 
+        reopen_if_unproven(&mut recovery, &history::from_recoveries(&recoveries));
         recoveries.push(recovery);
         start = [&key[..], &[0]].concat();
     }
@@ -42,17 +40,44 @@ pub(crate) fn read_all(view: &View) -> Result<Vec<Recovery>, ViewError> {
     Ok(recoveries)
 }
 
+/// Reopens a fence that release 0.5.0 confirmed with the memberships of an earlier cluster.
+pub(crate) fn reopen_if_unproven(recovery: &mut Recovery, earlier: &[u64]) {
+    if recovery.progress() != FenceProgress::Confirmed {
+        return;
+    }
+
+    // A sound confirmation stands even if a later receipt has added a voter set.
+    let counted = confirmation::counted_receipts(recovery, earlier);
+    let has_stale_receipt = counted.len() < confirmation::receipts_within(recovery, earlier).len();
+
+    if has_stale_receipt && !confirmation::is_confirmed(&counted) {
+        recovery.set_progress(FenceProgress::Requested);
+    }
+}
+
+/// Returns `false` if the recovered node had been removed from its cluster, or was its only member.
+pub fn can_fence(recovery: &Recovery) -> bool {
+    !recovery.members.is_empty()
+}
+
+/// Returns whether a recovery's fence is neither confirmed nor dismissed.
+pub fn is_unresolved(recovery: &Recovery) -> bool {
+    !matches!(
+        recovery.progress(),
+        FenceProgress::Confirmed | FenceProgress::Dismissed
+    )
+}
+
 /// Returns whether a recovery's old voters still need to be fenced. A voter is recovered only if
 /// most others are destroyed, so that needs no fence unless one is requested.
 pub fn awaits_fence(recovery: &Recovery) -> bool {
-    match recovery.progress() {
-        FenceProgress::Unspecified => recovery
-            .survivor
-            .as_ref()
-            .is_some_and(|node| node.non_voter),
-        FenceProgress::Requested | FenceProgress::Rejected => true,
-        FenceProgress::Confirmed | FenceProgress::Dismissed => false,
-    }
+    let was_non_voter = recovery
+        .survivor
+        .as_ref()
+        .is_some_and(|node| node.non_voter);
+    let was_requested = recovery.progress() != FenceProgress::Unspecified;
+
+    can_fence(recovery) && is_unresolved(recovery) && (was_non_voter || was_requested)
 }
 
 /// Signs a notice for every old member.
@@ -71,8 +96,8 @@ pub(crate) fn sign_notices(recovery: &mut Recovery, cluster_id: &[u8], key: &Fen
     }
 }
 
-/// Records a verified receipt. `history` has the IDs of this cluster's recoveries.
-pub(crate) fn add_receipt(recovery: &mut Recovery, receipt: &FenceReceipt, history: &[u64]) {
+/// Records a verified receipt. `earlier` has the IDs of the recoveries before this one.
+pub(crate) fn add_receipt(recovery: &mut Recovery, receipt: &FenceReceipt, earlier: &[u64]) {
     if receipt.rejected && recovery.progress() == FenceProgress::Confirmed {
         return;
     }
@@ -93,16 +118,7 @@ pub(crate) fn add_receipt(recovery: &mut Recovery, receipt: &FenceReceipt, histo
 
     member.receipt = Some(receipt.clone());
 
-    // A member that was recovered separately reports the membership of a third cluster.
-    let receipts: BTreeMap<NodeId, &FenceReceipt> = recovery
-        .members
-        .iter()
-        .filter_map(|(id, member)| Some((*id, member.receipt.as_ref()?)))
-        .filter(|(_, receipt)| {
-            receipt.last_recovery == 0 || history.contains(&receipt.last_recovery)
-        })
-        .collect();
-
+    let receipts = confirmation::counted_receipts(recovery, earlier);
     let survivor_key = survivor_key(recovery);
     let current_members: Vec<_> = confirmation::current_memberships(&receipts)
         .into_iter()

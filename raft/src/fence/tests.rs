@@ -5,9 +5,11 @@ use tenure_proto::internal::{
     StoredMembership, VoterSet,
 };
 
-use super::{FenceKey, record};
+use super::{FenceKey, history, record};
 
 const SURVIVOR: u64 = 9;
+/// The recoveries before the one under test.
+const EARLIER: [u64; 2] = [40, 50];
 
 fn key() -> FenceKey {
     FenceKey::new(&[7; 32])
@@ -39,6 +41,7 @@ fn receipt(committed: &StoredMembership, latest: &StoredMembership) -> FenceRece
     FenceReceipt {
         committed: Some(committed.clone()),
         latest: Some(latest.clone()),
+        last_recovery: 50,
         ..FenceReceipt::default()
     }
 }
@@ -66,7 +69,7 @@ fn after(receipts: &[(u64, &FenceReceipt)]) -> Recovery {
                 notice,
                 ..receipt.clone()
             },
-            &[50],
+            &EARLIER,
         );
     }
 
@@ -134,6 +137,106 @@ fn an_empty_or_separately_recovered_member_confirms_nothing() {
     assert!(!confirm(&[(1, &receipt(&empty, &empty))]));
     assert!(!confirm(&[(1, &recovered(51))]));
     assert!(confirm(&[(1, &recovered(50))]));
+}
+
+/// Returns the receipt of a node whose log ends while node 0 is the only voter.
+fn replaying(last_recovery: u64, index: u64) -> FenceReceipt {
+    let mut early = membership(index, &[&[0]]);
+    let nodes = &mut early.membership.as_mut().unwrap().nodes;
+    nodes.remove(&SURVIVOR);
+    nodes.insert(
+        1,
+        Node {
+            non_voter: true,
+            ..node(1)
+        },
+    );
+
+    FenceReceipt {
+        last_recovery,
+        ..receipt(&early, &early)
+    }
+}
+
+#[test]
+fn a_membership_from_before_the_previous_recovery_changes_no_member() {
+    // With 50, the node has applied that recovery's record, but not its membership.
+    for last_recovery in [0, 40, 50] {
+        let recovery = after(&[(3, &replaying(last_recovery, 2))]);
+
+        assert!(!recovery.members.contains_key(&0), "{last_recovery}");
+        assert_eq!(recovery.members[&1].node, Some(node(1)), "{last_recovery}");
+    }
+}
+
+#[test]
+fn a_voter_that_was_still_replaying_counts_as_fenced() {
+    let members = membership(5, &[&[1, 2, 3]]);
+
+    assert!(confirm(&[
+        (3, &replaying(40, 2)),
+        (1, &receipt(&members, &members))
+    ]));
+}
+
+#[test]
+fn the_log_of_a_voter_whose_state_is_behind_counts() {
+    let known = membership(5, &[&[1, 2, 3]]);
+    let grown = membership(8, &[&[1, 2, 3, 4, 5]]);
+
+    for (latest, expected) in [(&known, true), (&grown, false)] {
+        let behind = FenceReceipt {
+            last_recovery: 40,
+            ..receipt(&known, latest)
+        };
+
+        assert_eq!(
+            confirm(&[(3, &behind), (1, &receipt(&known, &known))]),
+            expected
+        );
+    }
+}
+
+#[test]
+fn a_member_of_an_earlier_cluster_confirms_nothing() {
+    let members = membership(5, &[&[1, 2, 3]]);
+    let diverged = membership(20, &[&[1]]);
+
+    for last_recovery in [0, 40] {
+        let earlier = FenceReceipt {
+            last_recovery,
+            ..receipt(&diverged, &diverged)
+        };
+
+        assert!(!confirm(&[
+            (2, &receipt(&members, &members)),
+            (1, &earlier)
+        ]));
+    }
+}
+
+#[test]
+fn only_an_unproven_confirmation_is_reopened() {
+    let members = membership(5, &[&[1]]);
+    let mut proven = after(&[(1, &receipt(&members, &members))]);
+    let mut unproven = after(&[(3, &replaying(0, 2)), (2, &receipt(&members, &members))]);
+    unproven.members.entry(0).or_default().receipt = Some(replaying(0, 2));
+    unproven.set_progress(FenceProgress::Confirmed);
+
+    record::reopen_if_unproven(&mut proven, &EARLIER);
+    record::reopen_if_unproven(&mut unproven, &EARLIER);
+
+    assert_eq!(proven.progress(), FenceProgress::Confirmed);
+    assert_eq!(unproven.progress(), FenceProgress::Requested);
+}
+
+#[test]
+fn a_cluster_replaces_only_its_ancestors() {
+    assert!(history::replaces(&[1], &[]));
+    assert!(history::replaces(&[1, 2], &[1]));
+    assert!(!history::replaces(&[1], &[1]));
+    assert!(!history::replaces(&[1], &[1, 2]));
+    assert!(!history::replaces(&[1, 2], &[3]));
 }
 
 #[test]

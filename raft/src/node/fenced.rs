@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use openraft::StorageHelper;
 use tenure_platform::{blocking::spawn_blocking, pause_point};
-use tenure_proto::internal::{FenceNotice, FenceReceipt};
+use tenure_proto::internal::{FenceNotice, FenceReceipt, FenceRequest, Recovery};
 use tokio::{
     sync::OnceCell,
     time::{Instant, sleep},
@@ -20,9 +20,9 @@ use tonic::Status;
 use super::{Core, Leadership, Lifecycle, Node, background::TICK};
 use crate::{
     codec::stored_membership_to_proto,
-    fence::{FenceKey, decode_unverified, file, record},
+    fence::{FenceKey, decode_unverified, file, history, record},
     limits::FENCE_CLUSTER_VERSION,
-    peer_server::fence_notice,
+    peer_server::attached_fence,
     state::StateMachine,
 };
 
@@ -36,7 +36,7 @@ pub(super) struct FenceInbox {
     /// This node's signed receipt, once the fence is durable.
     receipt: OnceCell<Bytes>,
     /// The notices that arrived while this node was sealed, newest first.
-    unverified: Mutex<Vec<Bytes>>,
+    unverified: Mutex<Vec<FenceRequest>>,
 }
 
 impl FenceInbox {
@@ -52,18 +52,32 @@ impl FenceInbox {
         self.receipt.initialized()
     }
 
-    fn save_until_unsealed(&self, notice: &[u8]) {
-        let mut notices = self.unverified();
+    fn save_until_unsealed(&self, mut request: FenceRequest) {
+        // The notice would otherwise keep the connection's whole buffer allocated.
+        request.notice = Bytes::copy_from_slice(&request.notice);
 
-        notices.retain(|saved| saved != notice);
-        notices.insert(0, Bytes::copy_from_slice(notice));
-        notices.truncate(UNVERIFIED_NOTICES_MAX);
+        let mut requests = self.unverified();
+        requests.retain(|saved| *saved != request);
+        requests.insert(0, request);
+        requests.truncate(UNVERIFIED_NOTICES_MAX);
     }
 
-    fn unverified(&self) -> MutexGuard<'_, Vec<Bytes>> {
+    fn unverified(&self) -> MutexGuard<'_, Vec<FenceRequest>> {
         self.unverified
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Core {
+    /// Returns whether the log ends as after `recover`: with an unapplied membership of only this node.
+    fn may_have_unapplied_recovery(&self) -> bool {
+        let stored = self.membership();
+        let members = stored.membership().nodes().map(|(id, _)| *id);
+        let applied = self.state.applied().index;
+
+        members.eq([self.identity.node_id])
+            && stored.log_id().is_some_and(|id| id.index() > applied)
     }
 }
 
@@ -83,16 +97,18 @@ impl Node {
             .collect();
 
         for response in self.sample_peers(core, silent).await {
-            if let Some(notice) = response.as_ref().err().and_then(fence_notice) {
-                self.accept_fence(notice, key);
+            if let Some(request) = response.as_ref().err().and_then(attached_fence)
+                && self.verify_request(core, &request, key).is_ok()
+            {
+                self.accept_fence(request.notice, key);
             }
         }
 
         let received = std::mem::take(&mut *self.shared.fence_inbox.unverified());
-        for signed in received {
-            let notice = self.verify_notice(&signed, key);
-            if notice.is_some_and(|notice| !self.has_seen_survivor(core, &notice)) {
-                self.accept_fence(signed, key);
+        for request in received {
+            let notice = self.verify_request(core, &request, key);
+            if notice.is_ok_and(|notice| !self.has_seen_survivor(core, &notice)) {
+                self.accept_fence(request.notice, key);
             }
         }
 
@@ -100,24 +116,23 @@ impl Node {
     }
 
     /// Handles the notice that a peer's rejection carries, if any.
-    pub(super) fn check_for_fence(&self, rejection: &Status) {
-        let Some(notice) = fence_notice(rejection) else {
+    pub(super) fn check_for_fence(&self, core: &Core, rejection: &Status) {
+        let Some(request) = attached_fence(rejection) else {
             return;
         };
+        let Some(key) = self.shared.join_gate.fence_key() else {
+            return self.shared.fence_inbox.save_until_unsealed(request);
+        };
 
-        match self.shared.join_gate.fence_key() {
-            Some(key) => self.accept_fence(notice, &key),
-            None => self.shared.fence_inbox.save_until_unsealed(&notice),
+        if self.verify_request(core, &request, &key).is_ok() {
+            self.accept_fence(request.notice, &key);
         }
     }
 
     /// Handles a notice that the new cluster sends. It repeats the call until it gets the receipt.
-    pub(super) async fn receive_fence(&self, signed: Bytes) -> Result<Bytes, Status> {
-        let invalid = || Status::permission_denied("the fence is not valid for this node");
-        let not_stored = || Status::unavailable("this node has not stored the fence yet");
-
+    pub(super) async fn receive_fence(&self, request: FenceRequest) -> Result<Bytes, Status> {
         let core = self.core().ok_or_else(invalid)?;
-        if !decode_unverified(&signed).is_some_and(|notice| self.is_named_in(&notice)) {
+        if !decode_unverified(&request.notice).is_some_and(|notice| self.is_named_in(&notice)) {
             return Err(invalid());
         }
 
@@ -133,12 +148,12 @@ impl Node {
         }
 
         let Some(key) = self.shared.join_gate.fence_key() else {
-            self.shared.fence_inbox.save_until_unsealed(&signed);
+            self.shared.fence_inbox.save_until_unsealed(request);
             return Err(Status::unavailable(
                 "this node is sealed, so it cannot verify the fence",
             ));
         };
-        let notice = self.verify_notice(&signed, &key).ok_or_else(invalid)?;
+        let notice = self.verify_request(core, &request, &key)?;
 
         let survivor = self.shared.peers.member_by_key(&notice.survivor_key);
         if self
@@ -152,7 +167,7 @@ impl Node {
                  from this cluster, its databases and its snapshot storage"
             );
             return Ok(key.sign(&FenceReceipt {
-                notice: signed,
+                notice: request.notice,
                 rejected: true,
                 ..FenceReceipt::default()
             }));
@@ -160,7 +175,7 @@ impl Node {
 
         // One failed poll does not show that the member has left.
         if !self.has_seen_survivor(core, &notice) {
-            self.accept_fence(signed, &key);
+            self.accept_fence(request.notice, &key);
         }
         Err(not_stored())
     }
@@ -178,29 +193,65 @@ impl Node {
             && notice.public_key == self.public_key()
     }
 
-    /// Returns the notice if it is authentic and names this node. A member that this cluster is
-    /// fencing cannot be recovered to fence it in return.
-    fn verify_notice(&self, signed: &[u8], key: &FenceKey) -> Option<FenceNotice> {
-        let notice: FenceNotice = key.verify(signed)?;
+    /// Returns the notice if it is authentic, names this node, and is from a cluster that replaces
+    /// this one. Only an operator can choose between two clusters that were recovered separately.
+    fn verify_request(
+        &self,
+        core: &Core,
+        request: &FenceRequest,
+        key: &FenceKey,
+    ) -> Result<FenceNotice, Status> {
+        let notice = key
+            .verify::<FenceNotice>(&request.notice)
+            .filter(|notice| self.is_named_in(notice))
+            .ok_or_else(invalid)?;
 
-        let is_from_old_member = self
-            .shared
-            .fence_outbox
-            .notice_for(&notice.survivor_key)
-            .is_some()
-            && self
-                .shared
-                .peers
-                .member_by_key(&notice.survivor_key)
-                .is_none();
+        if core.may_have_unapplied_recovery() {
+            return Err(not_stored());
+        }
+        let recoveries = self.recoveries().map_err(|_| not_stored())?;
 
-        (self.is_named_in(&notice) && !is_from_old_member).then_some(notice)
+        if !self.is_from_successor(request, &notice, &recoveries) {
+            return Err(Status::permission_denied(
+                "the fence is not valid for this node, whose cluster was recovered separately",
+            ));
+        }
+
+        Ok(notice)
     }
 
+    fn is_from_successor(
+        &self,
+        request: &FenceRequest,
+        notice: &FenceNotice,
+        recoveries: &[Recovery],
+    ) -> bool {
+        let is_member = self
+            .shared
+            .peers
+            .member_by_key(&notice.survivor_key)
+            .is_some();
+        let is_old_member = recoveries
+            .iter()
+            .flat_map(|recovery| recovery.members.values())
+            .flat_map(|member| &member.node)
+            .any(|node| node.public_key == notice.survivor_key);
+        if is_old_member && !is_member {
+            return false;
+        }
+
+        if !request.recoveries.is_empty() {
+            return history::replaces(&request.recoveries, &history::from_recoveries(recoveries));
+        }
+
+        // A separately recovered cluster knows none of this cluster's members but its survivor.
+        let survivor = recoveries.last().and_then(|last| last.survivor.as_ref());
+        is_member || survivor.is_none_or(|node| node.public_key != notice.public_key)
+    }
+
+    /// Stops this node because of a verified notice.
     fn accept_fence(&self, notice: Bytes, key: &FenceKey) {
-        if self.verify_notice(&notice, key).is_none()
-            || !self.shared.lifecycle.advance(Lifecycle::Fenced)
-        {
+        if !self.shared.lifecycle.advance(Lifecycle::Fenced) {
             return;
         }
 
@@ -269,4 +320,12 @@ impl Node {
         let saved = spawn_blocking(move || file::save(&data_dir, &receipt).map(|()| receipt));
         saved.await.map_err(io::Error::other)?
     }
+}
+
+fn invalid() -> Status {
+    Status::permission_denied("the fence is not valid for this node")
+}
+
+fn not_stored() -> Status {
+    Status::unavailable("this node has not stored the fence yet")
 }

@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use tenure_proto::internal::{
-    self as wire, FenceProgress, FenceReceipt, OldMember, Recovery,
+    self as wire, FenceProgress, FenceReceipt, FenceRequest, Recovery,
     join_service_client::JoinServiceClient,
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Node;
 use crate::{
     batch::SubmitError,
-    fence::{FenceKey, awaits_fence, decode_unverified, record},
+    fence::{FenceKey, can_fence, decode_unverified, history, is_unresolved, record},
     limits::JOIN_MESSAGE_BYTES_MAX,
     peers::JoinPin,
     reads::{ReadError, to_read_error},
@@ -36,6 +36,18 @@ pub enum FenceError {
          version 7. Run the command on the recovered cluster"
     )]
     NotRecovered,
+    /// The state has no recovery with this ID.
+    #[error(
+        "this cluster has no recovery with the ID {0}. Check the ID, and that the address belongs \
+         to the recovered cluster"
+    )]
+    UnknownRecovery(u64),
+    /// The recovery with this ID has no old members.
+    #[error(
+        "recovery {0} cannot fence: the recovered node had been removed from its cluster, or was \
+         its only member. If that cluster must stop, stop its servers"
+    )]
+    Disabled(u64),
     /// The records cannot be read.
     #[error(transparent)]
     Read(#[from] ReadError),
@@ -78,31 +90,57 @@ impl Node {
         read_recoveries(&self.view()?)
     }
 
-    /// Requests a fence for the last recovery, and for earlier ones that still await one. Returns
-    /// all recoveries.
+    /// Returns the ID of the last recovery in the local state, or 0 if there is none.
+    pub(super) fn last_recovery(&self) -> Result<u64, ReadError> {
+        Ok(self.recoveries()?.last().map_or(0, |recovery| recovery.id))
+    }
+
+    /// Requests a fence for the recovery `id`. Without an ID, it does so for the last recovery and
+    /// for all unresolved ones. Returns all recoveries.
     ///
     /// # Errors
     /// See [`FenceError`].
-    pub async fn request_fence(&self, deadline: Instant) -> Result<Vec<Recovery>, FenceError> {
-        self.update_recoveries(deadline, |recovery, history| {
-            let is_last = history.last() == Some(&recovery.id);
-            let is_confirmed = recovery.progress() == FenceProgress::Confirmed;
+    pub async fn request_fence(
+        &self,
+        id: Option<u64>,
+        deadline: Instant,
+    ) -> Result<Vec<Recovery>, FenceError> {
+        let recoveries = self.recoveries()?;
+        let selected = select_recovery(&recoveries, id)?;
+        let has_others = id.is_none()
+            && recoveries
+                .iter()
+                .any(|other| can_fence(other) && is_unresolved(other));
+        if !can_fence(selected) && !has_others {
+            return Err(FenceError::Disabled(selected.id));
+        }
 
-            if awaits_fence(recovery) || (is_last && !is_confirmed) {
+        self.update_recoveries(deadline, |recovery, _| {
+            let is_included =
+                recovery.id == selected.id || (id.is_none() && is_unresolved(recovery));
+
+            if is_included && can_fence(recovery) && recovery.progress() != FenceProgress::Confirmed
+            {
                 recovery.set_progress(FenceProgress::Requested);
             }
         })
         .await
     }
 
-    /// Stops waiting for all old members. One that calls this cluster still gets its notice, if a
-    /// fence was requested. Returns all recoveries.
+    /// Stops waiting for the old members of the recovery `id`, or of all recoveries. One that calls
+    /// this cluster still gets its notice, if a fence was requested. Returns all recoveries.
     ///
     /// # Errors
     /// See [`FenceError`].
-    pub async fn dismiss_fence(&self, deadline: Instant) -> Result<Vec<Recovery>, FenceError> {
+    pub async fn dismiss_fence(
+        &self,
+        id: Option<u64>,
+        deadline: Instant,
+    ) -> Result<Vec<Recovery>, FenceError> {
+        select_recovery(&self.recoveries()?, id)?;
+
         self.update_recoveries(deadline, |recovery, _| {
-            if awaits_fence(recovery) {
+            if is_unresolved(recovery) && id.is_none_or(|id| id == recovery.id) {
                 recovery.set_progress(FenceProgress::Dismissed);
             }
         })
@@ -117,12 +155,7 @@ impl Node {
     pub async fn deliver_fences(&self, recoveries: &[Recovery]) -> Result<(), FenceError> {
         self.shared.fence_outbox.offer(recoveries);
 
-        let pending: Vec<_> = recoveries
-            .iter()
-            .filter(|recovery| recovery.progress() == FenceProgress::Requested)
-            .flat_map(|recovery| recovery.members.values())
-            .filter(|member| member.receipt.is_none())
-            .collect();
+        let pending = pending_requests(recoveries);
         if pending.is_empty() || !self.is_active() {
             return Ok(());
         }
@@ -132,29 +165,33 @@ impl Node {
             .join_gate
             .fence_key()
             .ok_or(SubmitError::NotActive)?;
-        let receipts = join_all(pending.iter().map(|member| self.deliver(member, &key))).await;
+        let receipts = join_all(
+            pending
+                .iter()
+                .map(|(node, request)| self.deliver(node, request, &key)),
+        )
+        .await;
 
         // A rejection withdraws the notices, and must not hide the members that have stopped.
         let mut receipts: Vec<_> = receipts.into_iter().flatten().collect();
         receipts.sort_by_key(|receipt| receipt.rejected);
 
-        self.update_recoveries(Instant::now() + DELIVERY_TIMEOUT, |recovery, history| {
+        self.update_recoveries(Instant::now() + DELIVERY_TIMEOUT, |recovery, earlier| {
             for receipt in &receipts {
-                record::add_receipt(recovery, receipt, history);
+                record::add_receipt(recovery, receipt, earlier);
             }
         })
         .await?;
         Ok(())
     }
 
-    async fn deliver(&self, member: &OldMember, key: &FenceKey) -> Option<FenceReceipt> {
-        let node = member.node.as_ref()?;
-
-        let sent = timeout(
-            DELIVERY_TIMEOUT,
-            self.send_notice(node, &member.notice, key),
-        )
-        .await;
+    async fn deliver(
+        &self,
+        node: &wire::Node,
+        request: &FenceRequest,
+        key: &FenceKey,
+    ) -> Option<FenceReceipt> {
+        let sent = timeout(DELIVERY_TIMEOUT, self.send_notice(node, request, key)).await;
         sent.unwrap_or_else(|_| Err("the request timed out".to_owned()))
             .inspect_err(|reason| {
                 tracing::warn!(
@@ -169,7 +206,7 @@ impl Node {
     async fn send_notice(
         &self,
         node: &wire::Node,
-        notice: &Bytes,
+        request: &FenceRequest,
         key: &FenceKey,
     ) -> Result<FenceReceipt, String> {
         let pin = JoinPin::Fingerprints(vec![fingerprint(&node.public_key)]);
@@ -182,9 +219,7 @@ impl Node {
 
         let response = JoinServiceClient::new(channel)
             .max_decoding_message_size(JOIN_MESSAGE_BYTES_MAX)
-            .fence(wire::FenceRequest {
-                notice: notice.clone(),
-            })
+            .fence(request.clone())
             .await
             .map_err(|status| status.message().to_owned())?;
 
@@ -195,17 +230,24 @@ impl Node {
         };
         let receipt = key
             .verify::<FenceReceipt>(&response.get_ref().receipt)
-            .filter(|receipt| addressee(&receipt.notice) == addressee(notice))
+            .filter(|receipt| addressee(&receipt.notice) == addressee(&request.notice))
             .ok_or("its receipt is invalid")?;
 
+        if receipt.notice != request.notice {
+            tracing::warn!(
+                node = node.name,
+                "another recovered cluster had already fenced this member; make sure that it has stopped"
+            );
+        }
+
         Ok(FenceReceipt {
-            notice: notice.clone(),
+            notice: request.notice.clone(),
             ..receipt
         })
     }
 
     /// Commits `change` to each recovery, and signs the notices that are then missing. `change` also
-    /// gets the IDs of all recoveries.
+    /// gets the IDs of the recoveries before it.
     async fn update_recoveries(
         &self,
         deadline: Instant,
@@ -221,10 +263,7 @@ impl Node {
         loop {
             let view = self.view()?;
             let mut recoveries = read_recoveries(&view)?;
-            let history: Vec<_> = recoveries.iter().map(|recovery| recovery.id).collect();
-            if history.is_empty() {
-                return Err(FenceError::NotRecovered);
-            }
+            let history = history::from_recoveries(&recoveries);
 
             let mut txn = Txn {
                 read_revision: view.revision(),
@@ -235,10 +274,10 @@ impl Node {
                 .push((record::RANGE.0.into(), record::RANGE.1.into()));
             drop(view);
 
-            for recovery in &mut recoveries {
+            for (index, recovery) in recoveries.iter_mut().enumerate() {
                 let before = recovery.clone();
 
-                change(recovery, &history);
+                change(recovery, &history[..index]);
                 if matches!(
                     recovery.progress(),
                     FenceProgress::Requested | FenceProgress::Confirmed
@@ -264,6 +303,42 @@ impl Node {
             }
         }
     }
+}
+
+/// Returns the recovery with this ID, or the last one.
+///
+/// # Errors
+/// There is no such recovery.
+pub fn select_recovery(recoveries: &[Recovery], id: Option<u64>) -> Result<&Recovery, FenceError> {
+    let Some(id) = id else {
+        return recoveries.last().ok_or(FenceError::NotRecovered);
+    };
+
+    let found = recoveries.iter().find(|recovery| recovery.id == id);
+    found.ok_or(FenceError::UnknownRecovery(id))
+}
+
+/// Returns a request for each old member that has not confirmed a requested fence.
+fn pending_requests(recoveries: &[Recovery]) -> Vec<(&wire::Node, FenceRequest)> {
+    let mut pending = Vec::new();
+
+    for (index, recovery) in recoveries.iter().enumerate() {
+        if recovery.progress() != FenceProgress::Requested {
+            continue;
+        }
+
+        for member in recovery.members.values() {
+            if let (Some(node), None) = (&member.node, &member.receipt) {
+                let request = FenceRequest {
+                    notice: member.notice.clone(),
+                    recoveries: history::from_recoveries(&recoveries[..=index]),
+                };
+                pending.push((node, request));
+            }
+        }
+    }
+
+    pending
 }
 
 fn read_recoveries(view: &View) -> Result<Vec<Recovery>, ReadError> {

@@ -36,6 +36,7 @@ mod sample;
 mod stale_snapshot;
 mod start;
 mod status;
+mod survivors;
 mod voter_sets;
 mod watchdog;
 mod writer;
@@ -48,7 +49,6 @@ use std::{
         Arc, Mutex, OnceLock, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
-    time::Duration,
 };
 
 use arc_swap::ArcSwapOption;
@@ -66,7 +66,7 @@ pub(crate) use self::join::INITIAL_MEMBERS_FILE;
 pub use self::{
     active::ActivateError,
     cluster_version::{RaiseError, RaisedVersion},
-    fencing::FenceError,
+    fencing::{FenceError, select_recovery},
     join::{ChallengeSolver, JoinCredential, JoinError},
     join_gate::{INVALID_CHALLENGE_RESPONSE, JoinGate, TokensOnly},
     leadership_transfer::TransferLeadershipError,
@@ -77,6 +77,7 @@ pub use self::{
     roles::ChangeMemberError,
     sample::SAMPLE_AGE_MAX,
     status::{MemberStatus, NodeStatus},
+    survivors::OtherSurvivor,
     watchdog::Watchdog,
     writer::{Sequenced, Writer},
 };
@@ -214,6 +215,7 @@ pub(crate) struct Shared {
     watchdog: Watchdog,
     fence_inbox: fenced::FenceInbox,
     fence_outbox: fencing::FenceOutbox,
+    sightings: survivors::Sightings,
     /// The time in the `complete-until` file, or 0.
     complete_until_ms: AtomicU64,
     /// Identifies this process among processes with the same data: see [`duplicate`].

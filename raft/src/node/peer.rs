@@ -170,8 +170,16 @@ impl PeerHandler for Node {
         self.shared.fence_outbox.notice_for(peer_key)
     }
 
-    async fn fence(&self, notice: Bytes) -> Result<Bytes, Status> {
-        self.receive_fence(notice).await
+    async fn fence(&self, request: wire::FenceRequest) -> Result<Bytes, Status> {
+        self.receive_fence(request).await
+    }
+
+    fn committed_removal(&self, peer_key: &[u8]) -> Option<wire::CommittedRemoval> {
+        self.describe_removal(peer_key)
+    }
+
+    async fn compare_recoveries(&self, peer_key: Bytes, history: Bytes) -> Result<Bytes, Status> {
+        self.receive_history(&peer_key, &history)
     }
 
     async fn init_status(

@@ -58,16 +58,24 @@ impl Node {
     pub(super) async fn refresh_peer_samples(&self, core: &Core) {
         let voters = members_with_role(core, Role::Voter);
         let responses = self.sample_peers(core, voters).await;
-        let removed = responses
+        let rejections = responses
             .iter()
-            .any(|response| response.as_ref().is_err_and(reports_removal));
+            .filter_map(|response| response.as_ref().err());
+        let mut reports: Vec<_> = rejections
+            .filter(|status| reports_removal(status))
+            .collect();
+
         // A node that ran `recover` reports everyone else as removed. Ignore that if a leader with
         // a quorum still counts this node as a member.
         let has_quorum_leader = self.leads_quorum()
             || responses
                 .iter()
                 .any(|response| response.as_ref().is_ok_and(|peer| peer.leads == Some(true)));
-        self.record_removal_report(core, removed && !has_quorum_leader);
+        if has_quorum_leader {
+            reports.clear();
+        }
+        self.record_removal_reports(core, &reports).await;
+
         let stored = core.membership();
         self.shared
             .samples()
@@ -86,7 +94,7 @@ impl Node {
             if id != core.identity.node_id {
                 polls.push(async move {
                     let sample = self.sample_peer(core, id).await;
-                    let sample = sample.inspect_err(|status| self.check_for_fence(status))?;
+                    let sample = sample.inspect_err(|status| self.check_for_fence(core, status))?;
 
                     // Store it at once, so that a paused peer does not delay the others.
                     self.shared.samples().insert(id, sample.clone());
@@ -110,7 +118,6 @@ impl Node {
 
         let response = timeout(POLL_TIMEOUT, client.status(request)).await;
         let response = response.map_err(|_| {
-            // Heartbeats to a frozen peer are cancelled by openraft, so nothing else logs this.
             let node = self.shared.peers.member(id).map(|member| member.name);
             tracing::warn!(node, "a Raft peer did not respond within {POLL_TIMEOUT:?}");
             Status::deadline_exceeded("the peer did not respond")

@@ -1,11 +1,19 @@
 //! Decides from the leader's reports that this node was removed from its cluster.
 
 use std::{
+    io,
+    path::Path,
     sync::{Mutex, PoisonError},
     time::Duration,
 };
 
+use tenure_platform::blocking::spawn_blocking;
+use tenure_proto::internal::CommittedRemoval;
+use tokio::sync::OnceCell;
+use tonic::Status;
+
 use super::{Core, Lifecycle, Node};
+use crate::{limits::REMOVAL_CLUSTER_VERSION, peer_server::committed_removal, removal};
 
 /// How long a leader must keep reporting this node's removal before the node accepts it. One report
 /// is not enough, because a node that has just joined may not be known yet.
@@ -16,6 +24,7 @@ const CONFIRMED_AFTER: Duration = Duration::from_millis(1_500);
 pub(super) struct RemovalTracker {
     /// Boot time since which every poll has reported the removal.
     reported_since: Mutex<Option<Duration>>,
+    stored: OnceCell<()>,
 }
 
 impl RemovalTracker {
@@ -27,21 +36,79 @@ impl RemovalTracker {
         *since = is_reported.then(|| since.unwrap_or(now));
         since.is_some_and(|since| now.saturating_sub(since) >= CONFIRMED_AFTER)
     }
+
+    /// Makes the removal durable, unless this process has already done so.
+    async fn store(&self, data_dir: &Path) -> io::Result<()> {
+        let data_dir = data_dir.to_owned();
+        let stored = self.stored.get_or_try_init(|| async {
+            let written = spawn_blocking(move || removal::store(&data_dir));
+            written.await.map_err(io::Error::other)?
+        });
+
+        stored.await.copied()
+    }
 }
 
 impl Node {
-    /// Records whether a leader just reported that this node is not a member.
-    pub(super) fn record_removal_report(&self, core: &Core, is_reported: bool) {
-        let now = core.clock.boottime();
-        if !self.shared.removal.record(is_reported, now) {
-            return;
+    /// On the leader, identifies the membership if it is committed and lacks this key.
+    pub(super) fn describe_removal(&self, public_key: &[u8]) -> Option<CommittedRemoval> {
+        let core = self.core()?;
+        let stored = core.membership();
+        let membership_index = stored.log_id().as_ref()?.index();
+
+        let is_listed = stored
+            .membership()
+            .nodes()
+            .any(|(_, member)| member.public_key == public_key);
+        if is_listed || core.state.applied().index < membership_index {
+            return None;
         }
 
-        if self.shared.lifecycle.advance(Lifecycle::Removed) {
+        Some(CommittedRemoval {
+            last_recovery: self.last_recovery().ok()?,
+            membership_index,
+        })
+    }
+
+    /// Records the removal reports in one round of polls. There are none while this node is a member.
+    pub(super) async fn record_removal_reports(&self, core: &Core, reports: &[&Status]) {
+        let tracker = &self.shared.removal;
+        let is_confirmed = tracker.record(!reports.is_empty(), core.clock.boottime());
+
+        // Store it early, because an operator may stop the node right after removing it.
+        let has_joined = core
+            .membership()
+            .membership()
+            .get_node(&core.identity.node_id)
+            .is_some();
+        if (has_joined || is_confirmed)
+            && core.state.cluster_version() >= REMOVAL_CLUSTER_VERSION
+            && reports.iter().any(|report| self.is_permanent(core, report))
+            && let Err(error) = tracker.store(&self.shared.config.data_dir).await
+        {
+            tracing::error!(%error, "failed to store that this node was removed; retrying");
+        }
+
+        if is_confirmed && self.shared.lifecycle.advance(Lifecycle::Removed) {
             tracing::error!(
                 "this node was removed from the cluster and no longer serves requests. To \
                  rejoin, move its data directory aside and join as a new node"
             );
         }
+    }
+
+    /// Returns whether a report shows that this node's own cluster committed its removal. A recovered
+    /// node, or one that was started from an old disk, also reports its peers as removed. That must
+    /// not outlast a restart, because this node may be needed as a voter or as the next survivor.
+    fn is_permanent(&self, core: &Core, report: &Status) -> bool {
+        let Some(removal) = committed_removal(report) else {
+            return false;
+        };
+        let own_index = core.membership().log_id().map_or(0, |id| id.index());
+
+        removal.membership_index >= own_index
+            && self
+                .last_recovery()
+                .is_ok_and(|own| own == removal.last_recovery)
     }
 }

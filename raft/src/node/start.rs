@@ -25,6 +25,7 @@ use crate::{
     peer_server::{PeerHandler, serve},
     peers::Peers,
     reads::Reads,
+    removal,
     state::{ApplyObserver, StateMachine},
     storage::{self, Storage},
     types::NodeId,
@@ -79,6 +80,15 @@ impl Node {
                 what: "failed to read whether this node is fenced".to_owned(),
                 source,
             })?;
+        let is_removed = removal::is_stored(&config.data_dir).map_err(|source| StartError::Io {
+            what: "failed to read whether this node was removed".to_owned(),
+            source,
+        })?;
+        let lifecycle = if is_removed {
+            Lifecycle::Removed
+        } else {
+            Lifecycle::Member
+        };
         let complete_until_ms = completeness::load(&config.data_dir).map_or(0, |(ms, _)| ms);
 
         let node = Self {
@@ -105,11 +115,12 @@ impl Node {
                 restoring: Arc::default(),
                 samples: Mutex::default(),
                 disk: Mutex::default(),
-                lifecycle: LifecycleCell::new(Lifecycle::Member),
+                lifecycle: LifecycleCell::new(lifecycle),
                 removal: Default::default(),
                 quorum: Default::default(),
                 fence_inbox: FenceInbox::new(fence_receipt),
                 fence_outbox: Default::default(),
+                sightings: Default::default(),
                 complete_until_ms: complete_until_ms.into(),
                 started_ns: super::duplicate::now_ns(),
                 snapshot_schedules: OnceLock::new(),
@@ -154,7 +165,7 @@ impl Node {
             let raft = Raft::new(
                 identity.node_id,
                 config,
-                NetworkFactory::new(shared.peers.clone()),
+                NetworkFactory::new(shared.peers.clone(), shared.config.timing),
                 log.clone(),
                 StateMachine::new(state.clone()),
             )

@@ -8,11 +8,11 @@ use std::{
     task::{Context, Poll},
 };
 
-use bytes::Bytes;
 use futures_util::future::Either;
 use http::{Request, Response};
 use http_body_util::BodyExt;
-use tenure_proto::internal::join_service_server;
+use prost::Message;
+use tenure_proto::internal::{CommittedRemoval, FenceRequest, join_service_server};
 use tonic::{
     Code, Status,
     body::Body,
@@ -28,17 +28,28 @@ use crate::{
 
 /// Set on a rejection when the leader knows that the caller has been removed.
 const REMOVED_HEADER: &str = "x-tenure-removed";
+/// Accompanies that header once the removal is committed.
+const COMMITTED_REMOVAL_HEADER: &str = "x-tenure-committed-removal-bin";
 /// Set on the rejection of a member that a recovery removed, once a fence is requested.
 const FENCE_HEADER: &str = "x-tenure-fence-bin";
 
 /// Returns the unverified fence notice that a rejection carries.
-pub(crate) fn fence_notice(status: &Status) -> Option<Bytes> {
-    status.metadata().get_bin(FENCE_HEADER)?.to_bytes().ok()
+pub(crate) fn attached_fence(status: &Status) -> Option<FenceRequest> {
+    Some(FenceRequest {
+        notice: status.metadata().get_bin(FENCE_HEADER)?.to_bytes().ok()?,
+        recoveries: Vec::new(),
+    })
 }
 
 /// Returns whether `status` is a leader's report that this node was removed.
 pub(crate) fn reports_removal(status: &Status) -> bool {
     status.code() == Code::PermissionDenied && status.metadata().contains_key(REMOVED_HEADER)
+}
+
+/// Returns the details of such a report, if the leader sent any.
+pub(crate) fn committed_removal(status: &Status) -> Option<CommittedRemoval> {
+    let encoded = status.metadata().get_bin(COMMITTED_REMOVAL_HEADER)?;
+    CommittedRemoval::decode(encoded.to_bytes().ok()?).ok()
 }
 
 /// Puts a [`Guard`] in front of all services of the peer port.
@@ -161,6 +172,13 @@ impl GuardLayer {
         if self.check_cluster(headers).is_ok() && self.handler.leads_quorum() {
             let yes = AsciiMetadataValue::from_static("yes");
             status.metadata_mut().insert(REMOVED_HEADER, yes);
+
+            if let Some(removal) = self.handler.committed_removal(&key.0) {
+                let encoded = BinaryMetadataValue::from_bytes(&removal.encode_to_vec());
+                status
+                    .metadata_mut()
+                    .insert_bin(COMMITTED_REMOVAL_HEADER, encoded);
+            }
         }
 
         if let Some(notice) = self.handler.fence_notice(&key.0) {

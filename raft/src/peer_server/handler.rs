@@ -6,8 +6,9 @@ use bytes::Bytes;
 use openraft::Raft;
 use tenure_admission::ClientNetwork;
 use tenure_proto::internal::{
-    ChallengeResponse, FollowerState, HandOverRequest, HandOverResponse, InitStatusRequest,
-    InitStatusResponse, JoinRequest, JoinResponse, PeerStatusResponse, ReadIndexResponse,
+    ChallengeResponse, CommittedRemoval, FenceRequest, FollowerState, HandOverRequest,
+    HandOverResponse, InitStatusRequest, InitStatusResponse, JoinRequest, JoinResponse,
+    PeerStatusResponse, ReadIndexResponse,
 };
 use tonic::{Status, async_trait};
 
@@ -90,8 +91,16 @@ pub trait PeerHandler: Send + Sync + 'static {
         None
     }
     /// Handles a fence notice for this node, and returns its receipt.
-    async fn fence(&self, _notice: Bytes) -> Result<Bytes, Status> {
+    async fn fence(&self, _request: FenceRequest) -> Result<Bytes, Status> {
         Err(Status::unimplemented("this node cannot be fenced"))
+    }
+    /// Identifies this node's membership, if that is committed and lacks `peer_key`.
+    fn committed_removal(&self, _peer_key: &[u8]) -> Option<CommittedRemoval> {
+        None
+    }
+    /// Handles the signed recovery history of the holder of `peer_key`, and returns this node's.
+    async fn compare_recoveries(&self, _peer_key: Bytes, _history: Bytes) -> Result<Bytes, Status> {
+        Err(Status::unimplemented("this node has no recovery history"))
     }
     /// Reports to the holder of `peer_key` whether this node belongs to a cluster.
     async fn init_status(

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tenure_admission::{ClientNetwork, FairLimiter, Slot, SlotClass, SlotLimits};
 use tenure_proto::internal::{
-    ChallengeRequest, ChallengeResponse, FenceRequest, FenceResponse, InitStatusRequest,
-    InitStatusResponse, JoinRequest, JoinResponse, join_service_server::JoinService,
+    ChallengeRequest, ChallengeResponse, CompareRecoveriesRequest, CompareRecoveriesResponse,
+    FenceRequest, FenceResponse, InitStatusRequest, InitStatusResponse, JoinRequest, JoinResponse,
+    join_service_server::JoinService,
 };
 use tonic::{Extensions, Request, Response, Status};
 
@@ -83,8 +84,20 @@ impl JoinService for Service {
     ) -> Result<Response<FenceResponse>, Status> {
         let _slot = self.acquire_slot(request.extensions())?;
 
-        let receipt = self.handler.fence(request.into_inner().notice).await?;
+        let receipt = self.handler.fence(request.into_inner()).await?;
         Ok(Response::new(FenceResponse { receipt }))
+    }
+
+    async fn compare_recoveries(
+        &self,
+        request: Request<CompareRecoveriesRequest>,
+    ) -> Result<Response<CompareRecoveriesResponse>, Status> {
+        let _slot = self.acquire_slot(request.extensions())?;
+        let key = peer_key(request.extensions())?;
+
+        let received = request.into_inner().history;
+        let history = self.handler.compare_recoveries(key, received).await?;
+        Ok(Response::new(CompareRecoveriesResponse { history }))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {

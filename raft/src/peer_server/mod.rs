@@ -20,7 +20,7 @@ use crate::{
 
 pub use self::handler::{PeerHandler, PeerIdentity, PeerKey, RaftHandle};
 pub(crate) use self::{
-    guard::{fence_notice, reports_removal},
+    guard::{attached_fence, committed_removal, reports_removal},
     handler::PeerCaller,
     heartbeat::HEARTBEAT_HEADER,
 };

@@ -3,7 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use tenure_proto::internal::{FenceProgress, Recovery};
-use tenure_raft::{fence::awaits_fence, node::Node, reads::ReadError};
+use tenure_raft::{
+    fence::awaits_fence,
+    node::{Node, OtherSurvivor},
+    reads::ReadError,
+};
 use tokio::time::sleep;
 use tonic::Code;
 
@@ -13,6 +17,8 @@ use crate::{error::Error, problems::Problems, state::State};
 const FENCED: &str = "fenced";
 /// Problem kind: the voters that a recovery removed may still form a quorum.
 const FENCE_UNCONFIRMED: &str = "fence_unconfirmed";
+/// Problem kind: another cluster was recovered from the same data, and is running.
+const OTHER_SURVIVOR: &str = "other_survivor";
 
 const FENCED_TEXT: &str = "this node is fenced, because a recovered cluster has replaced its \
     cluster. Move its data directory aside, keep that directory, and join the new cluster";
@@ -32,7 +38,10 @@ pub async fn run(State { node, keys, .. }: State, problems: Arc<Problems>) {
         biased;
         () = node.fenced() => {}
         () = deliver_repeatedly(&node, &problems) => {}
+        () = node.watch_for_survivors() => {}
+        () = report_survivors(&node, &problems) => {}
     }
+    problems.clear(OTHER_SURVIVOR);
     problems.clear(FENCE_UNCONFIRMED);
 
     // An unseal that was already in progress can still install its keys.
@@ -71,17 +80,41 @@ fn report(recoveries: &[Recovery], problems: &Problems) {
         return problems.clear(FENCE_UNCONFIRMED);
     };
 
+    let id = recovery.id;
     let advice = match recovery.progress() {
-        FenceProgress::Requested => {
+        FenceProgress::Requested => format!(
             "The fence is not confirmed yet. If they are destroyed, run `tenure \
-             operator raft fence -dismiss`."
-        }
+             operator raft fence -dismiss {id}`."
+        ),
         FenceProgress::Rejected => {
             "They rejected the fence, because this cluster is a copy of a member that still runs."
+                .to_owned()
         }
-        _ => "Unless this is a drill, run `tenure operator raft fence`.",
+        _ => format!("Unless this is a drill, run `tenure operator raft fence {id}`."),
     };
 
     let text = format!("The voters from before the recovery may still accept writes. {advice}");
     problems.set(FENCE_UNCONFIRMED, text);
+}
+
+async fn report_survivors(node: &Node, problems: &Problems) {
+    loop {
+        match node.other_survivors().as_slice() {
+            [] => problems.clear(OTHER_SURVIVOR),
+            survivors => problems.set(OTHER_SURVIVOR, describe_survivors(survivors)),
+        }
+
+        sleep(INTERVAL).await;
+    }
+}
+
+fn describe_survivors(survivors: &[OtherSurvivor]) -> String {
+    let names: Vec<_> = survivors.iter().map(|node| node.name.as_str()).collect();
+
+    format!(
+        "Another cluster was recovered from the same data, and may accept writes on these nodes: \
+         {}. A fence does not stop it. Choose one cluster, stop all nodes of the other, and move \
+         their data directories aside.",
+        names.join(", ")
+    )
 }

@@ -42,6 +42,10 @@ impl Pipeline {
         if !self.state.node.leader_runs_older_release() {
             return Ok(());
         }
+        if names_a_recovery(call) {
+            return Err(unsupported_by_leader());
+        }
+
         match self.plan_and_discard(call, context).await {
             Err(error) if error.reason == VersionTooLow::REASON => Err(error),
             Err(error) if error.reason == reason::WRONG_MOUNT_TYPE => Err(error),
@@ -111,15 +115,22 @@ fn check_method_is_known(status: &Status) -> Result<(), Error> {
     if status.code() != Code::InvalidArgument || status.message() != UNKNOWN_FORWARDED_METHOD {
         return Ok(());
     }
+    Err(unsupported_by_leader())
+}
+
+/// A recovery ID needs no cluster version, but an older release would act on other recoveries.
+fn names_a_recovery(call: &dyn AnyCall) -> bool {
+    call.kind().method == v1::FenceRequest::METHOD
+        && v1::FenceRequest::decode(call.encode().as_slice())
+            .is_ok_and(|request| request.recovery_id.is_some())
+}
+
+fn unsupported_by_leader() -> Error {
     let message = format!(
         "the active node runs an older release that does not support this request: upgrade every \
          node, then run `{RAISE_COMMAND}`"
     );
-    Err(Error::new(
-        Code::FailedPrecondition,
-        VersionTooLow::REASON,
-        message,
-    ))
+    Error::new(Code::FailedPrecondition, VersionTooLow::REASON, message)
 }
 
 /// Checks the response to a forwarded raise of the cluster version. An active node on an older

@@ -13,6 +13,8 @@ use crate::seal::auto_unseal::{init_auto_unsealed, static_seal_options};
 use crate::support::http_client::Http;
 use crate::{TestResult, create_token, run, single_node, three_nodes, token_request};
 
+mod repeated;
+
 const VOTER: usize = 0;
 const REPLICA: usize = 1;
 
@@ -201,7 +203,7 @@ fn a_fence_outlives_a_dismissal_and_a_second_recovery_but_not_its_own() {
         let added = add_member(&mut cluster, true).await?;
         cluster.node_mut(added)?.kill();
         recover(&mut cluster, REPLICA, "Success").await?;
-        operator(&cluster, REPLICA, "raft fence -dismiss", "not requested")?;
+        operator(&cluster, REPLICA, "raft fence -status", "not requested")?;
 
         cluster.restart(VOTER).await?;
         ensure_stays_sealed(&cluster, VOTER).await?;

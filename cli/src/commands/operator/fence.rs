@@ -1,8 +1,10 @@
 //! `tenure operator raft fence`: stops the members that a recovery removed.
 
+use std::num::NonZeroU64;
+
 use clap::Args;
 use serde_json::{Value, json};
-use tenure_client::proto::{FenceStatus, OldMember, Recovery};
+use tenure_client::proto::{FenceStatus, OldMember, OtherSurvivor, Recovery};
 
 use super::super::common::{CommonArgs, Context};
 use crate::{
@@ -13,7 +15,12 @@ use crate::{
 /// Flags of `tenure operator raft fence`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct FenceArgs {
-    /// Only print the progress. The exit code is 2 unless the fence is confirmed
+    /// The recovery's ID, as `recover` printed it. Without one, all unconfirmed recoveries
+    #[arg(value_name = "RECOVERY_ID")]
+    recovery_id: Option<u64>,
+
+    /// Only print the progress. The exit code is 2 unless the fence is confirmed, and all other
+    /// recoveries are confirmed or dismissed
     #[arg(long)]
     status: bool,
 
@@ -30,12 +37,21 @@ pub(crate) async fn run(args: FenceArgs, context: &mut Context<'_>) -> Result<u8
     output.check(&report(&FenceStatus::default())?, context.env)?;
 
     let client = context.client(&args.common)?;
-    let (action, result) = if args.status {
-        ("reading the fence", client.fence_status().await)
+    let result = match args.recovery_id {
+        Some(id) if args.status => client.recovery_status(id).await,
+        Some(id) if args.dismiss => client.dismiss_recovery(id).await,
+        Some(id) => client.fence_recovery(id).await,
+        None if args.status => client.fence_status().await,
+        None if args.dismiss => client.dismiss_fence().await,
+        None => client.fence().await,
+    };
+
+    let action = if args.status {
+        "reading the fence"
     } else if args.dismiss {
-        ("dismissing the fence", client.dismiss_fence().await)
+        "dismissing the fence"
     } else {
-        ("requesting the fence", client.fence().await)
+        "requesting the fence"
     };
     let status = result.map_err(|error| Failure::call(action, &error))?;
 
@@ -48,26 +64,70 @@ pub(crate) async fn run(args: FenceArgs, context: &mut Context<'_>) -> Result<u8
 }
 
 fn report(status: &FenceStatus) -> Result<Report<Value>, Failure> {
-    let summary = if status.recoveries.is_empty() {
-        "This cluster has no record of a recovery.\n"
-    } else if status.confirmed {
-        "The fence is confirmed: the cluster from before the last recovery accepts no more writes.\n"
-    } else {
-        "The fence is NOT confirmed: the old cluster may still accept writes.\nCheck again with: \
-         tenure operator raft fence -status\n"
-    };
-
     let tables: String = status.recoveries.iter().map(recovery_table).collect();
     let document = json!({
         "confirmed": status.confirmed,
         "recoveries": status.recoveries.iter().map(recovery_json).collect::<Value>(),
+        "other_survivors": status.other_survivors.iter().map(survivor_json).collect::<Value>(),
     });
-    Report::flat(tables + summary, document)
+    Report::flat(tables + &summary(status), document)
+}
+
+fn summary(status: &FenceStatus) -> String {
+    if status.recoveries.is_empty() {
+        return "This cluster has no record of a recovery.\n".to_owned();
+    }
+    if status.confirmed {
+        return "The fence is confirmed: the cluster from before the recovery accepts no more writes.\n".to_owned();
+    }
+
+    if !status.other_survivors.is_empty() {
+        let rows: Vec<_> = status.other_survivors.iter().map(survivor_row).collect();
+        let survivors = columns(&["Other Survivor", "Address", "Recovery ID"], &rows);
+
+        return format!(
+            "{survivors}\nThe fence is NOT confirmed: another cluster was recovered from the same \
+             data, and is running.\nChoose one cluster, and stop all nodes of the other.\n"
+        );
+    }
+
+    let advice: String = status.recoveries.iter().filter_map(advice).collect();
+    format!(
+        "The fence is NOT confirmed: an old cluster may still accept writes.\n{advice}Check again \
+         with: tenure operator raft fence -status\n"
+    )
+}
+
+/// Returns the next step for a recovery whose fence makes no progress by itself.
+fn advice(recovery: &Recovery) -> Option<String> {
+    // Release 0.5.0 reports no IDs.
+    let id = NonZeroU64::new(recovery.id)?;
+
+    match recovery.fence.as_str() {
+        "not_requested" => Some(format!(
+            "Recovery {id} has no fence. Unless this is a drill, run: tenure operator raft fence {id}\n"
+        )),
+        "disabled" => Some(format!(
+            "Recovery {id} cannot fence. So that other recoveries can be confirmed, run: tenure \
+             operator raft fence -dismiss {id}\n"
+        )),
+        _ => None,
+    }
+}
+
+fn survivor_row(survivor: &OtherSurvivor) -> Vec<String> {
+    vec![
+        survivor.name.clone(),
+        survivor.peer_address.clone(),
+        survivor.recovery_id.to_string(),
+    ]
 }
 
 fn recovery_table(recovery: &Recovery) -> String {
     let time_or_unknown = |at: Option<_>| at.map_or_else(|| "unknown".to_owned(), time);
+    let id = NonZeroU64::new(recovery.id).map_or_else(|| "unknown".to_owned(), |id| id.to_string());
     let facts = key_values(&[
+        ("Recovery ID".to_owned(), id),
         ("Recovered From".to_owned(), recovery.survivor.clone()),
         (
             "Recovered At".to_owned(),
@@ -79,6 +139,10 @@ fn recovery_table(recovery: &Recovery) -> String {
         ),
         ("Fence".to_owned(), recovery.fence.replace('_', " ")),
     ]);
+
+    if recovery.old_members.is_empty() {
+        return format!("{facts}\n");
+    }
 
     let rows: Vec<_> = recovery.old_members.iter().map(member_row).collect();
     let members = columns(&["Old Member", "Address", "Voter", "Fenced"], &rows);
@@ -97,6 +161,14 @@ fn member_row(member: &OldMember) -> Vec<String> {
     ]
 }
 
+fn survivor_json(survivor: &OtherSurvivor) -> Value {
+    json!({
+        "name": survivor.name,
+        "peer_address": survivor.peer_address,
+        "recovery_id": survivor.recovery_id,
+    })
+}
+
 fn recovery_json(recovery: &Recovery) -> Value {
     let members = recovery.old_members.iter().map(|member| {
         json!({
@@ -108,6 +180,7 @@ fn recovery_json(recovery: &Recovery) -> Value {
     });
 
     json!({
+        "id": recovery.id,
         "survivor": recovery.survivor,
         "recover_time": recovery.recover_time.as_ref().map(time),
         "complete_until": recovery.complete_until.as_ref().map(time),

@@ -119,6 +119,11 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "Unless this is a drill, fence the old voters. They confirm once they are unsealed and reachable.",
     "If they are destroyed, dismiss the fence.",
   ),
+  other_survivor: runbook(
+    "Another cluster was recovered from the same data",
+    "regions.md#fencing",
+    "Choose one cluster. Stop all nodes of the other, and move their data directories aside.",
+  ),
   fenced: runbook(
     "A recovered cluster has stopped this node",
     "regions.md#lose-the-voters-region",

@@ -40,6 +40,11 @@ const FENCED_WARNING: &str = "\
   isolate this server as for a drill.
 ";
 
+const REMOVED_WARNING: &str = "\
+- This server was REMOVED from its cluster, or was being removed. That cluster may still be running,
+  with later writes, and this server will not be able to fence it. Isolate it as for a drill.
+";
+
 pub(crate) async fn run(args: RecoverArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let failed = |error: &dyn std::fmt::Display| Failure::local(format!("Error: {error}"));
     let survivor = SurvivingNode::open(&args.data_dir)
@@ -94,10 +99,15 @@ fn describe(survivor: &SurvivingNode) -> String {
     } else {
         ""
     };
+    let removed_warning = if survivor.is_removed() {
+        REMOVED_WARNING
+    } else {
+        ""
+    };
 
     format!(
         "{}\nThis server will become the only member of its cluster, with its current data.\n\
-         {role_warnings}{COMMON_WARNINGS}{fenced_warning}",
+         {role_warnings}{COMMON_WARNINGS}{fenced_warning}{removed_warning}",
         key_values(&facts)
     )
 }
@@ -109,9 +119,15 @@ fn next_steps(survivor: &SurvivingNode, hold_expiration: bool) -> String {
         survivor.name()
     );
 
-    if survivor.can_fence() && !survivor.is_fenced() {
-        text += "\n\nUnless this is a drill, stop the old members from forming a second cluster:\n  \
-                 tenure operator raft fence";
+    if let Some(id) = survivor.recovery_id() {
+        text = format!("{text}\n\nRecovery ID: {id}");
+
+        if survivor.can_fence() && !survivor.is_fenced() {
+            text = format!(
+                "{text}\n\nUnless this is a drill, stop the old members from forming a second \
+                 cluster:\n  tenure operator raft fence {id}"
+            );
+        }
     }
     if holds_expiration(survivor, hold_expiration) {
         text += "\n\nExpiration is held. Once the old cluster has stopped, resume it:\n  \

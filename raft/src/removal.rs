@@ -1,0 +1,21 @@
+//! The empty file `removed`, in which a member remembers its removal. Its log usually still lists
+//! it, because the leader stops replicating first.
+
+use std::{io, path::Path};
+
+use crate::files;
+
+const FILE: &str = "removed";
+
+pub(crate) fn store(data_dir: &Path) -> io::Result<()> {
+    files::replace_file(&data_dir.join(FILE), &[])
+}
+
+pub(crate) fn is_stored(data_dir: &Path) -> io::Result<bool> {
+    data_dir.join(FILE).try_exists()
+}
+
+pub(crate) fn clear(data_dir: &Path) -> io::Result<()> {
+    files::remove_file_if_exists(&data_dir.join(FILE))?;
+    files::sync_dir(data_dir)
+}
