@@ -34,6 +34,7 @@ STATIC_SEAL = f'seal "static" {{\n  current_key_id = "a"\n  current_key = "{"07"
 # Table IDs, from core/src/state/mod.rs.
 TOMBSTONES, ORPHAN_MARKERS, PREFIX_TOMBSTONES, CLEANUP_QUEUE = 19, 20, 25, 53
 EVENT_MARKS, EVENT_FLOOR = 61, 62
+ORPHAN_SEARCH = 99
 
 
 def unpack_snapshot(snapshot: bytes) -> bytes:
@@ -197,6 +198,10 @@ def write_static(node: Node, binary: Path, target: Path) -> None:
         nonce = node.call("PUT", "sys/recovery-unseal/attempt")["data"]["nonce"]
         node.call("PUT", "sys/recovery-unseal/update", {"nonce": nonce, "key": keys["recovery_keys"][0]})
         recorder.read("sys/recovery-unseal")
+    if int.from_bytes(unpack_snapshot(node.snapshot())[8:12], "big") >= 8:
+        restore_own_snapshot(node)
+        node.call("POST", "sys/expiration/resume")
+        wait_for_table(node, ORPHAN_SEARCH)
     restore_own_snapshot(node)
     recorder.expect("POST", "sys/expiration/resume")
     details = {"seal": STATIC_SEAL, "recovery_key": keys["recovery_keys"][0]}

@@ -85,6 +85,8 @@ pub struct PendingCredential {
     pub lease: NameChain,
     /// When the lease was created.
     pub started_at: UnixMillis,
+    /// The revision on which the lease was planned.
+    pub revision: u64,
     /// The external call that creates the credential.
     pub create: CreateCredential,
     /// Identifies the idempotency record for the response, if the request has a request ID.

@@ -387,6 +387,7 @@ impl<'a> Request<'a> {
         self.follow_up(FollowUp::Issue(Box::new(PendingCredential {
             lease: self.context.view.barrier().name_chain(lease.segments()),
             started_at: self.context.now,
+            revision: self.context.view.revision(),
             create: create(&plan.response.info).into(),
             request: None,
         })));

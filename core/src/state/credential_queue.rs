@@ -64,7 +64,15 @@ pub struct QueuedCredential {
 }
 
 impl ConnectionKey {
-    fn bytes(&self) -> Vec<u8> {
+    pub(super) fn from_slice(bytes: &[u8]) -> Option<Self> {
+        let (mount, name) = bytes.split_at_checked(size_of::<MountId>())?;
+        Some(Self {
+            mount: MountId::from_slice(mount)?,
+            name: NameHash::from_slice(name)?,
+        })
+    }
+
+    pub(super) fn bytes(&self) -> Vec<u8> {
         [self.mount.as_bytes().as_slice(), self.name.as_bytes()].concat()
     }
 }
@@ -109,15 +117,11 @@ impl Table for CredentialQueue {
     }
 
     fn read_key(bytes: &[u8]) -> Option<QueuedCredential> {
-        let (mount, rest) = bytes.split_at_checked(size_of::<MountId>())?;
-        let (name, rest) = rest.split_at_checked(NameHash::BYTES)?;
+        let (connection, rest) = bytes.split_at_checked(size_of::<MountId>() + NameHash::BYTES)?;
         let (&stage, rest) = rest.split_first()?;
         let (at, lease) = rest.split_first_chunk::<8>()?;
         Some(QueuedCredential {
-            connection: ConnectionKey {
-                mount: MountId::from_slice(mount)?,
-                name: NameHash::from_slice(name)?,
-            },
+            connection: ConnectionKey::from_slice(connection)?,
             stage: RevocationStage::from_number(stage)?,
             at: UnixMillis::new(u64::from_be_bytes(*at)),
             lease: NameChain::from_slice(lease)?,

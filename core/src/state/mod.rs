@@ -70,6 +70,7 @@
 //! | 96 | [`OrphansByCreator`] | entity ID, token hash | same as its token |
 //! | 97 | [`MfaEnforcements`] | fixed | while there is an enforcement |
 //! | 98 | [`FormerAliases`] | name hash, entity ID | while the entity's history has that login |
+//! | 99 | [`OrphanSearches`] | fixed | from the first search after a restore or a recovery |
 //!
 //! A mount's rows in tables 41 to 45 and 71 are deleted at the latest when it is unmounted.
 
@@ -106,6 +107,7 @@ mod membership;
 mod mfa_enforcements;
 mod mount;
 mod orphan_by_creator;
+mod orphan_search;
 mod policy;
 mod rate_limits;
 mod read_set;
@@ -175,6 +177,7 @@ pub use membership::{GroupMembers, Member, MembershipCounts, Memberships};
 pub use mfa_enforcements::{MfaEnforcement, MfaEnforcements};
 pub use mount::{AuditNonHmacKeys, MountAttributes, MountRecord, Mounts, UserLockout};
 pub use orphan_by_creator::OrphansByCreator;
+pub use orphan_search::{OrphanSearch, OrphanSearches};
 pub use policy::{Policies, PolicyRecord, TemplateOptions};
 pub use rate_limits::{RateLimitRecord, RateLimits, RateLimitsRecord};
 pub use read_set::{ReadMark, ViewReadSet};

@@ -5,12 +5,34 @@
 use tenure_backends::database::{
     DatabaseOutcome, DatabaseServer, DatabaseUserRevocation, Statements,
 };
-use tenure_core::{barrier::NameChain, lease::credential::ChangeOutcome, state::ConnectionKey};
+use tenure_core::{
+    barrier::NameChain, lease::credential::ChangeOutcome, state::ConnectionKey, types::UnixMillis,
+};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 /// This cluster's ID. Restoring a snapshot never copies it to another cluster.
 pub type ClusterId = [u8; 16];
+
+/// When a user's lease was created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IssueStamp {
+    /// The revision on which the lease was planned.
+    pub revision: u64,
+    /// The cluster time.
+    pub at: UnixMillis,
+}
+
+/// The values for a new user's marker.
+#[derive(Clone, Copy)]
+pub struct UserMarker<'a> {
+    /// The cluster that creates the user.
+    pub cluster: Option<ClusterId>,
+    /// The key of the user's lease.
+    pub lease: &'a NameChain,
+    /// When the lease was created.
+    pub issued: IssueStamp,
+}
 
 /// A database user that carries a marker: a string that `create_user` stores in the database, and
 /// that identifies the user's cluster and connection.
@@ -19,6 +41,8 @@ pub struct MarkedUser {
     pub name: String,
     /// The key of the user's lease, if the marker includes it.
     pub lease: Option<NameChain>,
+    /// When the lease was created, if the marker includes it.
+    pub issued: Option<IssueStamp>,
     /// The hosts of the user's marked accounts, in a database whose accounts have hosts.
     pub hosts: Vec<String>,
 }
@@ -88,12 +112,13 @@ pub trait DatabaseDriver: Send + Sync {
 
     /// Creates the user for a lease, provided that `is_in_time` returns true when the statements
     /// are sent. If the database can, stores a marker with the user that identifies the cluster and
-    /// the connection, and the lease if there is room. Also returns whether the user may now exist.
+    /// the connection, and the rest of `marker` if there is room. Also returns whether the user may
+    /// now exist.
     async fn create_user(
         &self,
         server: &DatabaseServer,
         user: &Statements,
-        marker: (&NameChain, Option<ClusterId>),
+        marker: UserMarker<'_>,
         is_in_time: IsInTime<'_>,
         deadline: Instant,
     ) -> (DatabaseOutcome, ChangeOutcome);

@@ -5,26 +5,30 @@
 //! node finds the marked users that have no lease and drops them. Only users marked with this
 //! cluster's ID are dropped, because the cluster that the snapshot came from may still be running
 //! and using its own users.
+//!
+//! A cluster that is recovered from this one has the same ID, so its users look like orphans here.
+//! Each connection is therefore searched only once, which an [`OrphanSearch`] records. Below cluster
+//! version 8, that record is only in memory, and each activation searches again.
 
-use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc, time::Duration};
+mod selection;
 
-use tenure_backends::{
-    CredentialRevocation, connections, credential_revocation,
-    database::{DatabaseServer, DatabaseUserRevocation},
-    mounts_with_passwords,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use tenure_backends::{connections, database::DatabaseServer, mounts_with_passwords};
 use tenure_core::{
+    cluster_version,
     state::{
-        ConnectionKey, CredentialQueue, Credentials as Records, ExpirationHolds, RestoreMarks,
-        View, key_of, successor,
+        ConnectionKey, ExpirationHolds, OrphanSearch, OrphanSearches, RestoreMarks, Txn, View,
     },
     token::Context,
-    types::limits::PAGE_ROWS_MAX,
+    types::{ClusterVersion, UnixMillis},
 };
+use tenure_edge::listen::Applied;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{credentials::CredentialManager, driver::MarkedUser};
+use self::selection::{is_issued_later, without_lease};
+use super::credentials::CredentialManager;
 use crate::{
     error::Error,
     limits::{CREDENTIAL_REVOCATION_BATCH, ORPHANS_RETRY_MS_MAX, ORPHANS_RETRY_MS_MIN},
@@ -32,14 +36,17 @@ use crate::{
     state::State,
 };
 
-/// The timeout for one state read or database query.
+/// The timeout for one state read, commit or database query.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How often the task checks whether expiration was resumed, or the cluster version raised.
+const POLL_INTERVAL: Duration = Duration::from_millis(ORPHANS_RETRY_MS_MIN);
 
 /// Problem kind: the search has failed on a connection.
 const UNLEASED_USERS: &str = "unleased_database_users";
 
-/// Spawns the search, which runs until it completes or `deactivated` is cancelled. After a restore
-/// the node becomes active again, which starts a new search.
+/// Spawns the search, which runs until its completion is stored or `deactivated` is cancelled. After
+/// a restore the node becomes active again, which starts a new search.
 pub fn start(
     state: State,
     credentials: Arc<CredentialManager>,
@@ -47,98 +54,157 @@ pub fn start(
     deactivated: CancellationToken,
 ) {
     tokio::spawn(async move {
-        let search = OrphanSearch { state, credentials };
-        deactivated.run_until_cancelled(search.run(&problems)).await;
+        let task = SearchTask { state, credentials };
+        deactivated.run_until_cancelled(task.run(&problems)).await;
         problems.clear(UNLEASED_USERS);
     });
 }
 
-/// The result of one search pass.
-enum SearchOutcome {
-    /// All connections have been searched.
-    Complete,
-    /// The search failed on some connections.
-    Partial,
-    /// Expiration is still paused after the restore, so nothing is dropped yet.
+/// How far the search for the latest restore or recovery has come.
+enum SearchStage {
+    NeverRestored,
+    /// Expiration is still paused, so nothing is dropped yet.
     ExpirationPaused,
+    Due {
+        restore_revision: u64,
+        now: UnixMillis,
+    },
+    Stored(OrphanSearch),
 }
 
-struct OrphanSearch {
+impl SearchStage {
+    fn read(context: Context<'_>) -> Result<Self, Error> {
+        let Some(restore_revision) = context.view.peek_revision::<RestoreMarks>(&())? else {
+            return Ok(Self::NeverRestored);
+        };
+
+        if context.view.peek_row::<ExpirationHolds>(&())?.is_some() {
+            return Ok(Self::ExpirationPaused);
+        }
+
+        Ok(match context.view.peek_row::<OrphanSearches>(&())? {
+            Some(row) if row.value.restore_revision == restore_revision => Self::Stored(row.value),
+            _ => Self::Due {
+                restore_revision,
+                now: context.now,
+            },
+        })
+    }
+}
+
+struct SearchTask {
     state: State,
     credentials: Arc<CredentialManager>,
 }
 
-impl OrphanSearch {
+impl SearchTask {
     async fn run(&self, problems: &Problems) {
-        let mut searched = BTreeSet::new();
-        let mut backoff_ms = ORPHANS_RETRY_MS_MIN;
-
-        loop {
-            match self.search_all(&mut searched).await {
-                Ok(SearchOutcome::Complete) => return,
-                // An operator may resume expiration at any time, so poll without backoff.
-                Ok(SearchOutcome::ExpirationPaused) => backoff_ms = ORPHANS_RETRY_MS_MIN,
-                Ok(SearchOutcome::Partial) => {
-                    problems.set(
-                        UNLEASED_USERS,
-                        "Database users whose leases were lost in a restore or quorum recovery may \
-                         still work, because they could not be found or dropped. See the log for \
-                         the cause.",
-                    );
-                    backoff_ms = (backoff_ms * 2).min(ORPHANS_RETRY_MS_MAX);
-                }
-                Err(error) => {
-                    tracing::debug!(
-                        reason = error.reason,
-                        "search for database users without a lease failed; retrying"
-                    );
-                }
+        let mut search = loop {
+            match self.begin().await {
+                Ok(Some(search)) => break search,
+                Ok(None) => return,
+                Err(error) => log_retry(&error),
             }
 
-            sleep(Duration::from_millis(backoff_ms)).await;
+            sleep(POLL_INTERVAL).await;
+        };
+
+        let mut backoff_ms = ORPHANS_RETRY_MS_MIN;
+        let mut retry_at = Instant::now();
+        let mut is_stored = self.store(&search).await;
+
+        loop {
+            if !search.pending.is_empty() && Instant::now() >= retry_at {
+                match self.search_pending(&mut search).await {
+                    Ok(()) if search.pending.is_empty() => problems.clear(UNLEASED_USERS),
+                    Ok(()) => {
+                        problems.set(
+                            UNLEASED_USERS,
+                            "Database users whose leases were lost in a restore or quorum recovery \
+                             may still work, because they could not be found or dropped. See the \
+                             log for the cause.",
+                        );
+                        backoff_ms = (backoff_ms * 2).min(ORPHANS_RETRY_MS_MAX);
+                        retry_at = Instant::now() + Duration::from_millis(backoff_ms);
+                    }
+                    Err(error) => log_retry(&error),
+                }
+
+                is_stored = false;
+            }
+
+            is_stored = is_stored || self.store(&search).await;
+            if is_stored && search.pending.is_empty() {
+                return;
+            }
+
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn search_all(
-        &self,
-        searched: &mut BTreeSet<ConnectionKey>,
-    ) -> Result<SearchOutcome, Error> {
-        let start = self.read_state(|context| {
-            // There is nothing to do unless a snapshot has been restored.
-            if context.view.peek_row::<RestoreMarks>(&())?.is_none() {
-                return Ok(ControlFlow::Break(SearchOutcome::Complete));
+    /// Waits until expiration runs, and returns the stored search or a new one. Returns `None` if
+    /// the cluster was never restored or recovered.
+    async fn begin(&self) -> Result<Option<OrphanSearch>, Error> {
+        loop {
+            match self.read_state(SearchStage::read).await? {
+                SearchStage::NeverRestored => return Ok(None),
+                SearchStage::ExpirationPaused => sleep(POLL_INTERVAL).await,
+                SearchStage::Stored(search) => return Ok(Some(search)),
+                SearchStage::Due {
+                    restore_revision,
+                    now,
+                } => {
+                    return Ok(Some(OrphanSearch {
+                        restore_revision,
+                        started_at: now,
+                        pending: self.servers().await?.into_keys().collect(),
+                    }));
+                }
             }
-            if context.view.peek_row::<ExpirationHolds>(&())?.is_some() {
-                return Ok(ControlFlow::Break(SearchOutcome::ExpirationPaused));
-            }
-            Ok(ControlFlow::Continue(mounts_with_passwords(context)?))
-        });
-        let mounts = match start.await? {
-            ControlFlow::Break(outcome) => return Ok(outcome),
-            ControlFlow::Continue(mounts) => mounts,
-        };
+        }
+    }
 
-        let mut outcome = SearchOutcome::Complete;
-        for mount in mounts {
+    /// Tries each pending connection once, with its current settings.
+    async fn search_pending(&self, search: &mut OrphanSearch) -> Result<(), Error> {
+        let servers = self.servers().await?;
+
+        for connection in search.pending.clone() {
+            let Some(server) = servers.get(&connection) else {
+                tracing::warn!(
+                    mount_id = %connection.mount,
+                    "a database connection was deleted before it was searched; drop its users \
+                     without a lease by hand"
+                );
+                search.pending.remove(&connection);
+                continue;
+            };
+
+            match self.drop_orphans(search, server).await {
+                Ok(()) => {
+                    search.pending.remove(&connection);
+                    self.store(search).await;
+                }
+                Err(problem) => tracing::warn!(
+                    problem,
+                    "failed to drop database users without a lease; some may remain"
+                ),
+            }
+        }
+
+        Ok(())
+    }
+
+    /// Returns the database connections of all mounts.
+    async fn servers(&self) -> Result<BTreeMap<ConnectionKey, DatabaseServer>, Error> {
+        let mounts = self.read_state(|context| Ok(mounts_with_passwords(context)?));
+        let mut servers = BTreeMap::new();
+
+        for mount in mounts.await? {
             let mut after = None;
             loop {
                 let page = self.read_state(|context| Ok(connections(context, mount, after)?));
-                let (servers, next_page) = page.await?;
-                for server in servers {
-                    if searched.contains(&server.connection) {
-                        continue;
-                    }
-                    match self.drop_orphans(&server).await {
-                        Ok(()) => drop(searched.insert(server.connection)),
-                        Err(problem) => {
-                            tracing::warn!(
-                                problem,
-                                "failed to drop database users without a lease; some may remain"
-                            );
-                            outcome = SearchOutcome::Partial;
-                        }
-                    }
-                }
+                let (page, next_page) = page.await?;
+                servers.extend(page.into_iter().map(|server| (server.connection, server)));
 
                 if next_page.is_none() {
                     break;
@@ -147,11 +213,43 @@ impl OrphanSearch {
             }
         }
 
-        Ok(outcome)
+        Ok(servers)
+    }
+
+    /// Stores the progress if it has changed and the cluster version allows it. Returns whether the
+    /// stored record is now current.
+    async fn store(&self, search: &OrphanSearch) -> bool {
+        let mut is_supported = false;
+        let committed = self
+            .state
+            .commit(Instant::now() + STEP_TIMEOUT, |_, view, _| {
+                check_not_restored_again(view, search)?;
+
+                is_supported = cluster_version::is_at_least(view, ClusterVersion::V8);
+                let stored = view.get::<OrphanSearches>(&())?;
+                if !is_supported || stored.is_some_and(|row| row.value == *search) {
+                    return Ok(None);
+                }
+
+                let mut txn = Txn::default();
+                txn.insert_plain::<OrphanSearches>(&(), search)?;
+                Ok(Some(txn))
+            });
+        let committed = committed.await.inspect_err(log_retry);
+
+        if matches!(committed, Ok(true)) && search.pending.is_empty() {
+            tracing::info!("the search for database users without a lease is complete");
+        }
+
+        committed.is_ok() && is_supported
     }
 
     /// Drops the users that were created through this connection and have no lease.
-    async fn drop_orphans(&self, server: &DatabaseServer) -> Result<(), String> {
+    async fn drop_orphans(
+        &self,
+        search: &OrphanSearch,
+        server: &DatabaseServer,
+    ) -> Result<(), String> {
         let driver = self.credentials.drivers.database(server)?;
         let mut after = String::new();
         let mut problem = None;
@@ -160,16 +258,19 @@ impl OrphanSearch {
             let deadline = Instant::now() + STEP_TIMEOUT;
             let cluster = self.state.node.cluster_id();
             let marked = driver.list_users(server, cluster, &after, deadline);
-            let marked = marked.await?;
+            let mut marked = marked.await?;
             let Some(last) = marked.last() else {
                 return problem.map_or(Ok(()), Err);
             };
             after = last.name.clone();
+            marked.retain(|user| !is_issued_later(user, search));
 
             // A lease is committed before its user is created, so a new user is never mistaken for
             // an orphan.
-            let orphans =
-                self.read_state(|context| without_lease(context, &server.connection, marked));
+            let orphans = self.read_state(|context| {
+                check_not_restored_again(context.view, search)?;
+                without_lease(context, &server.connection, marked)
+            });
             let orphans = orphans.await.map_err(|error| error.message)?;
 
             for users in orphans.chunks(CREDENTIAL_REVOCATION_BATCH) {
@@ -207,70 +308,18 @@ impl OrphanSearch {
     }
 }
 
-/// Returns the revocations of the marked users that have no lease.
-fn without_lease(
-    context: Context<'_>,
-    connection: &ConnectionKey,
-    marked: Vec<MarkedUser>,
-) -> Result<Vec<DatabaseUserRevocation>, Error> {
-    let mut orphans = Vec::new();
-    // Expiration is paused again, so another restore has happened in the meantime.
-    if context.view.peek_row::<ExpirationHolds>(&())?.is_some() {
-        return Ok(orphans);
-    }
-
-    let leased_names = if marked.iter().any(|user| user.lease.is_none()) {
-        leased_names(context, connection)?
+/// Fails if another restore has replaced the state, which also ends this node's activation.
+fn check_not_restored_again(view: &View<'_>, search: &OrphanSearch) -> Result<(), Error> {
+    if view.mod_revision::<RestoreMarks>(&())? == Some(search.restore_revision) {
+        Ok(())
     } else {
-        BTreeSet::new()
-    };
-
-    for user in marked {
-        let has_lease = match &user.lease {
-            Some(lease) => context.view.peek_revision::<Records>(lease)?.is_some(),
-            None => leased_names.contains(&user.name),
-        };
-        if !has_lease {
-            orphans.push(DatabaseUserRevocation {
-                companions: Vec::new(),
-                // Revocation reassigns the objects of all users with the same issuing path to one
-                // owner. This user's path is unknown, so use its name, which gives its objects an
-                // owner of their own.
-                issuing_path: user.name.clone(),
-                is_retry: false,
-                name: user.name,
-                templates: Vec::new(),
-                creation: Vec::new(),
-                hosts: user.hosts,
-            });
-        }
+        Err(Error::active_node_lost(Applied::No))
     }
-
-    Ok(orphans)
 }
 
-/// Returns the names of the connection's users that have a lease. All are read from one view,
-/// because a renewal moves its row in the queue, so that a scan across views could miss it.
-fn leased_names(
-    context: Context<'_>,
-    connection: &ConnectionKey,
-) -> Result<BTreeSet<String>, Error> {
-    let view = context.view;
-    let mut names = BTreeSet::new();
-    let (mut start, end) = CredentialQueue::connection_range(connection);
-    loop {
-        let rows = view.peek_keys::<CredentialQueue>((start, end.clone()), PAGE_ROWS_MAX)?;
-        let Some((last, _)) = rows.last() else {
-            return Ok(names);
-        };
-        start = successor(&key_of::<CredentialQueue>(last));
-        for (queued, _) in rows {
-            if let Some(row) = view.peek_row::<Records>(&queued.lease)?
-                && let CredentialRevocation::Database(_, user) =
-                    credential_revocation(context, &row.value)?
-            {
-                names.insert(user.name);
-            }
-        }
-    }
+fn log_retry(error: &Error) {
+    tracing::debug!(
+        reason = error.reason,
+        "search for database users without a lease failed; retrying"
+    );
 }

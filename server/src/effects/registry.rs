@@ -10,7 +10,7 @@ use tenure_backends::{
     follow_up::CreateCredential,
     ldap::{LdapCall, LdapOutcome},
 };
-use tenure_core::{barrier::NameChain, lease::credential::ChangeOutcome};
+use tenure_core::lease::credential::ChangeOutcome;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -18,7 +18,7 @@ use super::{
     aws::AwsDriver,
     cloud_driver::CloudDriver,
     documents::DocumentCache,
-    driver::{ClusterId, CreationResult, DatabaseDriver, IsInTime},
+    driver::{CreationResult, DatabaseDriver, IsInTime, UserMarker},
     ldap::LdapDriver,
 };
 use crate::limits::{AWS_ISSUE_BEGIN_MS_MAX, DATABASE_ISSUE_BEGIN_MS_MAX};
@@ -115,12 +115,11 @@ impl Drivers {
     }
 
     /// Creates a credential, provided that `is_in_time` returns true when the request is sent.
-    /// `marker` is the lease and cluster to record with a database user. Also returns whether the
-    /// credential now exists.
+    /// `marker` is recorded with a database user. Also returns whether the credential now exists.
     pub async fn create(
         &self,
         spec: &CreateCredential,
-        marker: (&NameChain, Option<ClusterId>),
+        marker: UserMarker<'_>,
         is_in_time: IsInTime<'_>,
         deadline: Instant,
     ) -> (CreationResult, ChangeOutcome) {

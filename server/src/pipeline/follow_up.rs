@@ -29,7 +29,7 @@ use super::{AnyCall, CallResponse, Context, Pipeline, deferred_response::Deferre
 use crate::{
     effects::{
         credentials::{CredentialManager, TxnPlanner, commit},
-        driver::CreationResult,
+        driver::{CreationResult, IssueStamp, UserMarker},
         passwords,
         registry::Drivers,
     },
@@ -161,7 +161,14 @@ impl IssueTask {
 
         let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
         let drivers = &self.credentials.drivers;
-        let marker = (&self.issue.lease, node.cluster_id());
+        let marker = UserMarker {
+            cluster: node.cluster_id(),
+            lease: &self.issue.lease,
+            issued: IssueStamp {
+                revision: self.issue.revision,
+                at: self.issue.started_at,
+            },
+        };
         let creation = drivers.create(&self.issue.create, marker, &may_still_begin, deadline);
         let (result, created) = creation.await;
 

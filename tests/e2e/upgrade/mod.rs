@@ -3,7 +3,7 @@
 
 mod cluster_version;
 mod events;
-mod fixture;
+pub(crate) mod fixture;
 mod interfaces;
 mod newer_snapshot;
 mod released_sdk;

@@ -34,7 +34,7 @@ fn all_tables() -> Vec<DecodeTable> {
         LeaseQuotaRemovals RunVersions BackendRows Entities EntityKeys AuditedHeaders Credentials
         CredentialQueue SecretEvents KvDeletions Groups GroupKeys Memberships MembershipCounts
         GroupMembers SelfInits RecoverableRootKeys EntityTombstones OrphansByCreator MfaEnforcements
-        FormerAliases
+        FormerAliases OrphanSearches
     )
 }
 

@@ -17,7 +17,7 @@ use std::{collections::BTreeMap, time::Duration};
 use tenure_backends::database::{
     DatabaseOutcome, DatabaseServer, DatabaseUserRevocation, MYSQL_PLUGIN, Statements,
 };
-use tenure_core::{barrier::NameChain, lease::credential::ChangeOutcome, state::ConnectionKey};
+use tenure_core::{lease::credential::ChangeOutcome, state::ConnectionKey};
 use tokio::time::Instant;
 
 use self::{
@@ -26,7 +26,7 @@ use self::{
     session::{IfLocked, Session, SessionError, code},
 };
 use super::{
-    driver::{ClusterId, DatabaseDriver, IsInTime, MarkedUser, PasswordUpdate},
+    driver::{ClusterId, DatabaseDriver, IsInTime, MarkedUser, PasswordUpdate, UserMarker},
     session_pool::{Pool, Poolable, PooledSession, Pools},
 };
 use crate::limits::DATABASE_STATEMENT_MS_MAX;
@@ -109,7 +109,7 @@ impl DatabaseDriver for MysqlDriver {
         &self,
         server: &DatabaseServer,
         user: &Statements,
-        (_, cluster): (&NameChain, Option<ClusterId>),
+        UserMarker { cluster, .. }: UserMarker<'_>,
         is_in_time: IsInTime<'_>,
         deadline: Instant,
     ) -> (DatabaseOutcome, ChangeOutcome) {
@@ -245,6 +245,7 @@ impl DatabaseDriver for MysqlDriver {
         let users = users.into_iter().map(|(name, hosts)| MarkedUser {
             name,
             lease: None,
+            issued: None,
             hosts,
         });
         Ok(users.collect())

@@ -4,6 +4,7 @@ pub(super) mod address;
 mod connect;
 mod defaults;
 mod lockout;
+mod marker;
 mod revocation;
 mod script;
 mod session;
@@ -16,7 +17,7 @@ use std::time::Duration;
 use tenure_backends::database::{
     DatabaseOutcome, DatabaseServer, DatabaseUserRevocation, POSTGRESQL_PLUGIN, Statements,
 };
-use tenure_core::{barrier::NameChain, lease::credential::ChangeOutcome, state::ConnectionKey};
+use tenure_core::{lease::credential::ChangeOutcome, state::ConnectionKey};
 use tokio::time::{Instant, timeout_at};
 
 use self::{
@@ -25,7 +26,7 @@ use self::{
     session::{Session, SessionError},
 };
 use super::{
-    driver::{ClusterId, DatabaseDriver, IsInTime, MarkedUser, PasswordUpdate},
+    driver::{ClusterId, DatabaseDriver, IsInTime, MarkedUser, PasswordUpdate, UserMarker},
     session_pool::{Pool, Poolable, Pools, TIMED_OUT},
 };
 use crate::limits::{DATABASE_SESSION_DROPPED_USERS_MAX, DATABASE_STATEMENT_MS_MAX};
@@ -110,7 +111,7 @@ impl DatabaseDriver for PostgresDriver {
         &self,
         server: &DatabaseServer,
         user: &Statements,
-        (lease, cluster): (&NameChain, Option<ClusterId>),
+        marker: UserMarker<'_>,
         is_in_time: IsInTime<'_>,
         deadline: Instant,
     ) -> (DatabaseOutcome, ChangeOutcome) {
@@ -125,7 +126,7 @@ impl DatabaseDriver for PostgresDriver {
             }
         };
 
-        let marker = statements::user_marker(cluster, &server.connection, Some(lease));
+        let marker = marker::encode(marker, &server.connection);
         let session = &mut pooled.session;
         let mut result = session
             .create_user((user, &marker), is_in_time, deadline)
@@ -190,7 +191,7 @@ impl DatabaseDriver for PostgresDriver {
     ) -> Result<Vec<MarkedUser>, String> {
         let pool = self.pools.get(server);
         let mut pooled = pool.check_out_session(deadline).await?;
-        let marker = statements::user_marker(cluster, &server.connection, None);
+        let marker = marker::prefix(cluster, &server.connection);
         let found = pooled
             .session
             .list_marked_users(&marker, after, deadline)

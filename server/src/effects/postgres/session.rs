@@ -4,7 +4,6 @@
 use std::error::Error as _;
 
 use tenure_backends::database::Statements;
-use tenure_core::barrier::NameChain;
 use tokio::{
     task::JoinHandle,
     time::{Instant, timeout_at},
@@ -15,7 +14,7 @@ use tokio_postgres::{
 };
 use zeroize::Zeroizing;
 
-use super::{TIMED_OUT, script, statements};
+use super::{TIMED_OUT, marker, script, statements};
 use crate::{effects::driver::MarkedUser, limits::DATABASE_STATEMENT_MS_MAX};
 
 /// Advice for TLS failures. Each is matched by a phrase in the error message, because
@@ -248,12 +247,8 @@ impl Session {
             .query(&statements::marked_users_query(marker, after), deadline)
             .await?;
         let marked = rows.into_iter().filter_map(|row| {
-            let [name, lease] = <[String; 2]>::try_from(row).ok()?;
-            Some(MarkedUser {
-                name,
-                lease: Some(NameChain::from_slice(&hex::decode(lease).ok()?)?),
-                hosts: Vec::new(),
-            })
+            let [name, rest] = <[String; 2]>::try_from(row).ok()?;
+            marker::decode(name, &rest)
         });
         Ok(marked.collect())
     }

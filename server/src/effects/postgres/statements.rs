@@ -7,11 +7,10 @@ use std::time::{Duration, SystemTime};
 use postgres_protocol::{escape::escape_literal, password::scram_sha_256};
 use prost_types::Timestamp;
 use tenure_backends::database::Statements;
-use tenure_core::{barrier::NameChain, state::ConnectionKey, types::Ttl};
+use tenure_core::{state::ConnectionKey, types::Ttl};
 use zeroize::Zeroizing;
 
 use super::{
-    ClusterId,
     script::{advisory_lock_sql, do_block, variable},
     transaction_control::without_commit,
 };
@@ -118,27 +117,13 @@ pub(super) fn check_admin_sql(connection: &ConnectionKey) -> String {
     )
 }
 
-/// Returns the marker that is stored in a user's comment. It identifies the cluster, connection and
-/// lease, so that the user can be found without its lease. It contains only IDs and keyed hashes,
-/// so it reveals no names.
-pub(super) fn user_marker(
-    cluster: Option<ClusterId>,
-    connection: &ConnectionKey,
-    lease: Option<&NameChain>,
-) -> String {
-    let cluster = cluster.map(hex::encode).unwrap_or_default();
-    let lease = lease.map_or(&[][..], NameChain::as_bytes);
-    let connection = hex::encode(connection.name.as_bytes());
-    format!("tenure:{cluster}:{connection}:{}", hex::encode(lease))
-}
-
 /// Returns a query for a page of the users whose marker starts with `marker_prefix`, each with the
-/// rest of its marker.
+/// rest of its comment.
 pub(super) fn marked_users_query(marker_prefix: &str, after: &str) -> String {
     let marker_prefix = escape_literal(marker_prefix);
     let after = escape_literal(after);
     format!(
-        "SELECT u.rolname, split_part(split_part(d.description, {marker_prefix}, 2), ' ', 1)
+        "SELECT u.rolname, split_part(d.description, {marker_prefix}, 2)
 FROM pg_catalog.pg_shdescription d JOIN pg_catalog.pg_roles u ON u.oid = d.objoid
 WHERE d.classoid = 'pg_catalog.pg_authid'::regclass AND strpos(d.description, {marker_prefix}) > 0
 AND u.rolname > {after} ORDER BY u.rolname LIMIT {MARKED_USERS_PAGE}"

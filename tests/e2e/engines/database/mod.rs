@@ -8,6 +8,7 @@ mod hosts;
 mod interrupted;
 mod lifecycle;
 mod mysql;
+mod orphan_search;
 mod ownership;
 mod providers;
 mod regions;
