@@ -6,7 +6,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use tenure_admission::{ClientNetwork, SlotClass};
 use tenure_core::{
     barrier::shamir::Share,
-    state::{ShareDigestSets, ShareDigests, read_plain},
+    state::{RestoreMarks, ShareDigestSets, ShareDigests, read_plain},
 };
 use tokio::{
     sync::OwnedSemaphorePermit,
@@ -67,7 +67,7 @@ impl Sealer {
         let is_current = self.catch_up().await;
         match (self.knows_share(share), is_current) {
             (true, _) => Ok(ShareValidity::Verified),
-            (false, true) => Err(attempts::unknown_share()),
+            (false, true) => Err(self.with_rekey_hint(attempts::unknown_share(), is_current)),
             (false, false) => Ok(ShareValidity::Unverified),
         }
     }
@@ -146,18 +146,58 @@ impl Sealer {
         self.status()
     }
 
-    /// Runs the submission of a share. If it rejects shares on a state that may be stale, the error
+    /// Runs the submission of a share. If it rejects shares and may lack a rekey, the error
     /// reports that, so that the holders of the right shares do not conclude that they are lost.
     pub(super) async fn explain_rejection(
         &self,
         submission: impl Future<Output = Result<(), Error>>,
     ) -> Result<(), Error> {
         match submission.await {
-            Err(error) if error.reason == "WRONG_SHARES" && !self.catch_up().await => {
-                Err(with_rekey_hint(error))
+            Err(error) if error.reason == "WRONG_SHARES" => {
+                let is_current = self.catch_up().await;
+                Err(self.with_rekey_hint(error, is_current))
             }
             result => result,
         }
+    }
+
+    /// Adds to a rejection of shares the ways in which this node may lack a rekey.
+    fn with_rekey_hint(&self, mut error: Error, is_current: bool) -> Error {
+        let may_be_behind = !is_current && !self.is_only_voter();
+        if may_be_behind {
+            error.message.push_str(
+                ". This node has not caught up with a quorum, so it may have missed a rekey: if the \
+                 shares are current, make sure that the other nodes are running and submit the \
+                 shares again",
+            );
+        }
+
+        // A recovered node may not have applied the recovery yet.
+        let may_be_recovering = !is_current && !may_be_behind;
+        if may_be_recovering || self.was_restored() {
+            error.message.push_str(
+                ". A quorum recovery or a restore can undo a rekey: in that case, submit the shares \
+                 from before the rekey",
+            );
+        }
+
+        error
+    }
+
+    fn is_only_voter(&self) -> bool {
+        self.node.status().is_some_and(|status| {
+            let voters = status.members.iter().filter(|member| member.voter);
+            voters.map(|member| member.id).eq([status.id])
+        })
+    }
+
+    fn was_restored(&self) -> bool {
+        self.node.view().is_ok_and(|view| {
+            matches!(
+                read_plain::<RestoreMarks>(&StateView(view), &()),
+                Ok(Some(()))
+            )
+        })
     }
 
     /// Waits briefly for a current state, and returns false if it may still be stale.
@@ -176,13 +216,7 @@ impl Sealer {
         if attempts::check_length(&share, self.threshold()?).is_err() {
             let is_current = self.catch_up().await;
             let checked = attempts::check_length(&share, self.threshold()?);
-            checked.map_err(|error| {
-                if is_current {
-                    error
-                } else {
-                    with_rekey_hint(error)
-                }
-            })?;
+            checked.map_err(|error| self.with_rekey_hint(error, is_current))?;
         }
         let validity = self.check_share(&share).await?;
 
@@ -232,15 +266,6 @@ impl Sealer {
             )
         })
     }
-}
-
-/// Adds another possible cause to the rejection of shares on a state that may be stale.
-fn with_rekey_hint(mut error: Error) -> Error {
-    error.message.push_str(
-        ". This node has not caught up with a quorum, so it may have missed a rekey: if the shares \
-         are current, make sure that the other nodes are running and submit the shares again",
-    );
-    error
 }
 
 #[cfg(test)]

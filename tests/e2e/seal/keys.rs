@@ -7,6 +7,7 @@ use tenure_client::proto::{RekeyTarget, StartRekeyRequest};
 use tenure_client::{Client, Code, Error, Secret};
 use tenure_tests::server_cluster::{Keys, ServerCluster, ServerOptions, Traffic, wait_until};
 
+use crate::cluster::fence::operator;
 use crate::http_client::Http;
 use crate::{
     ALL_NODES, TestResult, create_token, other_nodes_of, run, start, three_nodes, token_request,
@@ -211,6 +212,38 @@ fn rekey_survives_an_immediate_crash() {
             cluster.unseal(0).await?;
             cluster.wait_active().await?;
         }
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "system: elections"]
+fn a_survivor_that_lost_a_rekey_asks_for_the_previous_shares() {
+    run(async |scenario| {
+        let mut cluster = start(scenario, ServerOptions::new(3)?).await?;
+        let (leader, survivor) = (cluster.wait_active().await?, cluster.standby().await?);
+        cluster.node_mut(survivor)?.kill();
+        let new = rekey(&cluster.root_at(leader)?, cluster.keys()?, 5, 3).await?;
+
+        cluster.nodes.iter_mut().for_each(|node| node.kill());
+        operator(&cluster, survivor, "raft recover -yes DATA", "")?;
+
+        for stage in ["the first start", "a restart"] {
+            cluster.restart(survivor).await?;
+            let client = cluster.node(survivor)?.client();
+            let mut error = String::new();
+            for share in new.quorum() {
+                error = client.unseal(share).await.err().map_or(error, |e| e.to_string());
+            }
+
+            ensure!(error.contains("the shares from before the rekey"), "{stage}: {error}");
+            ensure!(!error.contains("other nodes"), "{stage}: {error}");
+
+            cluster.unseal(survivor).await?;
+            cluster.wait_active().await?;
+            cluster.node_mut(survivor)?.kill();
+        }
+
         Ok(())
     });
 }
