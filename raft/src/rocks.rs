@@ -2,8 +2,8 @@
 
 use openraft::EntryPayload;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, FlushOptions,
-    InfoLogger, LogLevel, Options, WriteBatch, WriteOptions,
+    BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, Env,
+    FlushOptions, InfoLogger, LogLevel, Options, WriteBatch, WriteOptions, properties,
 };
 use tenure_platform::is_simulated;
 
@@ -29,9 +29,14 @@ const MEMTABLE_RANGE_DELETIONS_MAX: usize = 256;
 /// table file that has a dense run of deleted rows. Otherwise scans of a prefix would stay slow
 /// after many keys under it were written and deleted.
 const TOMBSTONES_MAX: usize = 2_048;
-/// Gives a compaction about 10% of a core that it shares with one request thread.
-#[cfg(target_os = "linux")]
-const COMPACTION_NICENESS: i32 = 10;
+/// RocksDB delays appends once level 0 of the log has this many files, and stops them at twice as
+/// many. This keeps purged entries from filling the disk.
+const LOG_SLOWDOWN_FILES: i32 = 64;
+/// One for the log and one for the state, so that neither waits for a long compaction of the other.
+///
+/// They must keep the normal CPU priority. Writes and snapshots wait for a compaction that has fallen
+/// behind, and an unprivileged process cannot raise a priority that it has lowered.
+const COMPACTION_THREADS: i32 = 2;
 /// Makes a simulation's databases cheap to open and close, and their files equally long on every
 /// machine.
 const SIMULATED_OPTIONS: &str = "allow_fallocate=false;avoid_flush_during_shutdown=true;\
@@ -57,9 +62,9 @@ pub fn log_options() -> Result<Options, rocksdb::Error> {
     // the purged entries there. Each one rewrites the whole log, because every file also holds the
     // commit index. This number therefore trades disk space for writes.
     options.set_level_zero_file_num_compaction_trigger(8);
-    // Do not stall appends when compaction is behind. Only a lagging peer reads level 0.
-    options.set_level_zero_slowdown_writes_trigger(64);
-    options.set_level_zero_stop_writes_trigger(128);
+    // Let compaction fall far behind before appends stall. Only a lagging peer reads level 0.
+    options.set_level_zero_slowdown_writes_trigger(LOG_SLOWDOWN_FILES);
+    options.set_level_zero_stop_writes_trigger(2 * LOG_SLOWDOWN_FILES);
     // The log's space is reclaimed by dropping files below the purge point.
     options.set_target_file_size_base(LOG_MEMTABLE_BYTES as u64);
 
@@ -165,41 +170,32 @@ pub fn flush_now() -> FlushOptions {
     flush
 }
 
-/// Returns options for a flush that runs in the background, except in a simulation.
-pub fn flush_in_background() -> FlushOptions {
-    let mut flush = FlushOptions::default();
-    flush.set_wait(is_simulated());
-    flush
-}
-
-/// Starts the process's compaction thread at a lower CPU priority, so that a compaction takes longer
-/// on a busy machine instead of slowing requests. Flushes keep the normal priority.
+/// Starts a flush of the log in the background, unless flushes or compactions are behind. In a
+/// simulation, always flushes and waits.
 ///
-/// RocksDB's own setting is the lowest priority, at which compaction would fall behind under sustained
-/// writes until they stall. A Linux thread inherits its creator's priority, which allows any other.
-#[cfg(target_os = "linux")]
-fn start_compaction_thread() {
-    let start = || -> Result<(), Box<dyn std::error::Error>> {
-        rustix::process::nice(COMPACTION_NICENESS)?;
-        rocksdb::Env::new()?.set_background_threads(1);
-        Ok(())
-    };
-    let creator = tenure_platform::blocking::spawn_thread("compaction", move || {
-        if let Err(error) = start() {
-            tracing::warn!(%error, "failed to lower the CPU priority of compactions");
-        }
-    });
-    // Without this thread, RocksDB starts its own at the normal priority.
-    if let Ok(creator) = creator {
-        let _ = creator.join();
+/// If one more memtable or file would delay writes, RocksDB blocks the caller until the backlog
+/// clears, even for a background flush.
+pub(crate) fn flush_log_unless_behind(db: &DB) -> Result<(), rocksdb::Error> {
+    if is_simulated() {
+        return db.flush_opt(&flush_now());
     }
+
+    let memtables = db.property_int_value(properties::NUM_IMMUTABLE_MEM_TABLE)?;
+    let files = db.property_int_value(properties::num_files_at_level(0))?;
+    // The third unflushed memtable delays writes. Half of the files are reserved for full memtables.
+    if memtables >= Some(2) || files >= Some(LOG_SLOWDOWN_FILES as u64 / 2) {
+        return Ok(());
+    }
+
+    let mut flush = FlushOptions::default();
+    flush.set_wait(false);
+    db.flush_opt(&flush)
 }
 
 fn common_options() -> Result<Options, rocksdb::Error> {
-    #[cfg(target_os = "linux")]
     if !is_simulated() {
-        static STARTED: std::sync::Once = std::sync::Once::new();
-        STARTED.call_once(start_compaction_thread);
+        // All databases of a process share this pool.
+        Env::new()?.set_background_threads(COMPACTION_THREADS);
     }
 
     // The crate has no setters for these options. Parse them before setting any other: parsing
@@ -220,7 +216,7 @@ fn common_options() -> Result<Options, rocksdb::Error> {
     // Values are encrypted, so they do not compress.
     options.set_compression_type(DBCompressionType::None);
 
-    // Flushes and compactions share two threads.
+    // Each database runs one flush and one compaction at a time.
     options.set_max_background_jobs(2);
     // Write back dirty pages incrementally, so that a large flush does not delay the log's fsync on
     // the same disk.
@@ -276,22 +272,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_compactions_have_a_lower_priority() {
+    fn compactions_have_the_normal_priority() {
         let own = getpriority_process(None).unwrap();
         let dir = tempfile::tempdir().unwrap();
-        let _db = rocksdb::DB::open(&log_options().unwrap(), dir.path()).unwrap();
-        let priorities = |name: &str| -> Vec<i32> {
-            let threads = std::fs::read_dir("/proc/self/task").unwrap().flatten();
-            let is_named = |thread: &std::fs::DirEntry| {
-                let found = std::fs::read_to_string(thread.path().join("comm"));
-                found.is_ok_and(|found| found.trim() == name)
-            };
-            let ids = threads.filter(is_named).map(|thread| thread.file_name());
-            let ids = ids.map(|id| Pid::from_raw(id.to_str().unwrap().parse().unwrap()));
-            ids.map(|id| getpriority_process(id).unwrap()).collect()
-        };
-        let lowered = (own + COMPACTION_NICENESS).min(19);
-        assert_eq!(priorities("rocksdb:low"), [lowered]);
-        assert_eq!(priorities("rocksdb:high"), [own]);
+        let _db = DB::open(&log_options().unwrap(), dir.path()).unwrap();
+
+        let mut priorities = Vec::new();
+        for thread in std::fs::read_dir("/proc/self/task").unwrap().flatten() {
+            let name = std::fs::read_to_string(thread.path().join("comm"));
+            if name.is_ok_and(|name| name.trim() == "rocksdb:low") {
+                let id = thread.file_name().to_str().unwrap().parse().unwrap();
+                priorities.push(getpriority_process(Pid::from_raw(id)).unwrap());
+            }
+        }
+
+        assert_eq!(priorities, [own, own]);
     }
 }

@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, Mutex, atomic::AtomicU64},
 };
 
-use rocksdb::DB;
+use rocksdb::{DB, Options};
 use rustix::{
     fs::{FlockOperation, fcntl_lock},
     io::Errno,
@@ -89,6 +89,10 @@ pub enum LogError {
 impl LogStore {
     /// Opens the log in a data directory, or creates an empty one. Fails if durable data was lost.
     pub fn open(data_dir: &Path) -> Result<Self, LogError> {
+        Self::open_with(data_dir, &rocks::log_options()?)
+    }
+
+    pub(super) fn open_with(data_dir: &Path, options: &Options) -> Result<Self, LogError> {
         files::create_private_dir(data_dir)?;
         let marker_path = data_dir.join(MARKER_FILE);
         let log_path = data_dir.join(LOG_DIR);
@@ -103,7 +107,7 @@ impl LogStore {
         };
 
         files::create_private_dir(&log_path)?;
-        let db = DB::open(&rocks::log_options()?, &log_path)?;
+        let db = DB::open(options, &log_path)?;
         files::sync_dir(&log_path)?;
 
         check_or_write_format(&db, &marker)?;

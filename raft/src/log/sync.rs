@@ -299,10 +299,7 @@ impl SyncThread {
             .map_err(io::Error::other)?;
         // Release the write-ahead log as well, which RocksDB keeps until the memtable is flushed.
         // On a node with few writes that would take months.
-        self.inner
-            .db
-            .flush_opt(&rocks::flush_in_background())
-            .map_err(io::Error::other)?;
+        rocks::flush_log_unless_behind(&self.inner.db).map_err(io::Error::other)?;
         fail::fail_point!("purge::after");
         reached("log purged");
         Ok(())

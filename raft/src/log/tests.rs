@@ -1,6 +1,8 @@
 //! Tests of the log store: persistence across reopens, and detection of lost data through the
 //! marker (a separate file that records the last fsynced log ID and vote).
 
+mod slow_compaction;
+
 use std::{
     fs::{self, OpenOptions},
     io::Write,

@@ -15,6 +15,9 @@ use crate::{
 
 /// Entries beyond the configured number are purged once there are this many.
 const PURGE_BATCH_ENTRIES: u64 = 256;
+/// Bytes beyond [`TRAILING_LOG_BYTES`] are purged once there are this many. Each purge flushes a
+/// file, and every eighth file makes RocksDB rewrite the whole log.
+const PURGE_BATCH_BYTES: u64 = 16 << 20;
 /// The time between the purges behind a follower that is catching up. Each one syncs and flushes.
 const HELD_PURGE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -48,8 +51,12 @@ impl Retention {
             PURGE_BATCH_ENTRIES
         };
 
+        let mut wanted = 0;
+        if purge_point(TRAILING_LOG_BYTES + PURGE_BATCH_BYTES) > self.purged {
+            wanted = purge_point(TRAILING_LOG_BYTES).min(self.snapshot_index);
+        }
+
         let by_count = self.snapshot_index.saturating_sub(self.trailing_entries);
-        let mut wanted = purge_point(TRAILING_LOG_BYTES).min(self.snapshot_index);
         if by_count >= self.purged + batch {
             wanted = wanted.max(by_count);
         }
@@ -173,6 +180,18 @@ mod tests {
 
         retention.snapshot_index = 6_000;
         assert_eq!(plan(&retention), (6_000, 6_000));
+    }
+
+    #[test]
+    fn a_purge_by_size_waits_for_a_full_batch() {
+        let mut retention = retention(&[]);
+        retention.trailing_entries = u64::MAX;
+
+        retention.purged = 9_856;
+        assert_eq!(plan(&retention), (0, 9_616));
+
+        retention.purged = 9_855;
+        assert_eq!(plan(&retention), (9_872, 9_616));
     }
 
     #[test]
