@@ -14,7 +14,6 @@ use crate::{TestResult, run, test_name, three_nodes};
 
 const CASE: &str = "TENURE_TEST_CASE";
 const LOG_FORMAT: &str = "TENURE_TEST_LOG_FORMAT";
-const COMPACTING: &str = "TENURE_TEST_COMPACTING";
 
 const SPIN: &str = "while :; do :; done";
 const TIMEOUT: Duration = Duration::from_secs(8);
@@ -25,9 +24,6 @@ fn only_missed_preconditions_and_starved_delays_are_inconclusive() {
     if let Ok(format) = env::var(LOG_FORMAT) {
         return log_a_panic(LogFormat::parse(&format).unwrap_or(LogFormat::Agent));
     }
-    if env::var_os(COMPACTING).is_some() {
-        return spin_at_low_priority();
-    }
     if let Ok(case) = env::var(CASE) {
         return run(async |scenario| fail(scenario, &case).await);
     }
@@ -37,7 +33,6 @@ fn only_missed_preconditions_and_starved_delays_are_inconclusive() {
         ("starved timeout", "timed out", false),
         ("starved SDK timeout", "timed out after", false),
         ("idle delay", "timed out", false),
-        ("delay beside a starved compaction", "timed out", false),
         ("assertion", "unexpected", false),
         ("failed task", "too slow", false),
         ("panicked thread", "too slow", false),
@@ -85,11 +80,6 @@ async fn fail(scenario: &Scenario, case: &str) -> TestResult {
             let _nodes = start_on_one_core(scenario, "exec sleep 60", "tenure")?;
             wait_for_late_event().await?;
         }
-        "delay beside a starved compaction" => {
-            let _others = start_on_one_core(scenario, SPIN, "other")?;
-            let _node = start_compacting_node(scenario)?;
-            wait_for_late_event().await?;
-        }
         "assertion" => bail!("unexpected {:?}", miss_precondition()),
         "failed task" => drop(tokio::spawn(async { failure!("a lost write") }).await),
         "panicked thread" => drop(thread::spawn(|| panic!("a lost write")).join()),
@@ -127,25 +117,6 @@ fn start_on_one_core(scenario: &Scenario, script: &str, name: &str) -> TestResul
         processes.push(Process::spawn(pinned, &scenario.logs(), &format!("{name}-{number}"))?);
     }
     Ok(processes)
-}
-
-/// Starts a process that is named like a node, and whose only busy thread has a low priority.
-fn start_compacting_node(scenario: &Scenario) -> TestResult<Process> {
-    let test = this_test();
-    let mut node = on_one_core()?;
-    node.arg(test.get_program()).args(test.get_args()).arg("tenure").env(COMPACTING, "1");
-
-    Ok(Process::spawn(node, &scenario.logs(), "node")?)
-}
-
-fn spin_at_low_priority() {
-    // On Linux, this affects only the calling thread, which is not the main one.
-    rustix::process::nice(10).unwrap();
-
-    let started = Instant::now();
-    while started.elapsed() < 4 * TIMEOUT {
-        std::hint::spin_loop();
-    }
 }
 
 /// Waits for an event that occurs two seconds after the timeout.

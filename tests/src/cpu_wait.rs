@@ -25,31 +25,19 @@ struct ThreadTimes {
     running: Duration,
     /// The time for which the thread was runnable, but had no CPU.
     waiting: Duration,
-    /// Whether the thread has a lower priority than its process, as compactions do. Such a thread
-    /// waits by design.
-    is_background: bool,
 }
 
 impl ThreadTimes {
     /// Reads a thread's directory in `/proc`.
-    fn read(task: &Path, process_niceness: Option<i32>) -> Option<Self> {
+    fn read(task: &Path) -> Option<Self> {
         let line = fs::read_to_string(task.join("schedstat")).ok()?;
         let mut nanoseconds = line.split(' ').map_while(|field| field.parse().ok());
 
         Some(Self {
             running: Duration::from_nanos(nanoseconds.next()?),
             waiting: Duration::from_nanos(nanoseconds.next()?),
-            is_background: niceness(task)? > process_niceness?,
         })
     }
-}
-
-/// Returns the niceness of the process or thread that has this directory in `/proc`.
-fn niceness(directory: &Path) -> Option<i32> {
-    let stat = fs::read_to_string(directory.join("stat")).ok()?;
-    // It is the 17th field after the name, which may contain spaces.
-    let fields = stat.rsplit(')').next()?;
-    fields.split_whitespace().nth(16)?.parse().ok()
 }
 
 /// The scheduler's totals for the threads of one process.
@@ -60,12 +48,9 @@ struct Sample {
 
 impl Sample {
     fn take(pid: u32) -> Self {
-        let process = Path::new("/proc").join(pid.to_string());
-        let process_niceness = niceness(&process);
-
-        let tasks = fs::read_dir(process.join("task"));
+        let tasks = fs::read_dir(format!("/proc/{pid}/task"));
         let threads = tasks.into_iter().flatten().flatten().filter_map(|task| {
-            let times = ThreadTimes::read(&task.path(), process_niceness)?;
+            let times = ThreadTimes::read(&task.path())?;
             Some((task.file_name(), times))
         });
 
@@ -82,9 +67,7 @@ impl Sample {
         for (id, times) in &self.threads {
             let before = earlier.threads.get(id).copied().unwrap_or_default();
             running += times.running.saturating_sub(before.running);
-            if !times.is_background {
-                waiting = waiting.max(times.waiting.saturating_sub(before.waiting));
-            }
+            waiting = waiting.max(times.waiting.saturating_sub(before.waiting));
         }
         (waiting > period / 2 && running < (self.taken - earlier.taken) / 4).then_some(waiting)
     }
@@ -151,7 +134,6 @@ fn a_process_that_is_idle_or_gets_enough_cpu_is_not_starved() {
         let times = ThreadTimes {
             running: seconds(running),
             waiting: seconds(waiting),
-            is_background: false,
         };
         Sample {
             taken: start + seconds(at),
