@@ -145,6 +145,22 @@ impl Client {
         }
     }
 
+    /// Calls a node once as root.
+    pub async fn try_at<R: Rpc>(&self, node: usize, request: &R) -> Option<R::Answer> {
+        let reply = self.call(node, &self.root(), request, DEADLINE, true).await;
+        reply.result.ok()
+    }
+
+    /// Repeats a call as root, at one node, until it succeeds.
+    pub async fn insist_at<R: Rpc>(&self, node: usize, request: &R) -> R::Answer {
+        loop {
+            if let Some(response) = self.try_at(node, request).await {
+                return response;
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+
     /// Opens a stream. Returns `Err` if the node does not accept it within the deadline.
     pub async fn open<R: Rpc>(
         &self,

@@ -117,7 +117,12 @@ impl Target {
             ("GetSecret", "SECRET_NOT_FOUND") | ("GrantLease", "QUOTA_EXCEEDED") => {
                 !self.is_restricted
             }
-            ("Unseal", "FENCED") => world().counted("fault", "region lost") > 0,
+            ("Unseal", "FENCED") => {
+                world().plan.is_history || world().counted("fault", "region lost") > 0
+            }
+            ("Fence", "NOT_RECOVERED")
+            | ("Unseal", "JOIN_REFUSED")
+            | ("PromotePeer" | "DemotePeer", "NO_SUCH_MEMBER") => world().plan.is_history,
             ("PutSecret", "CAS_MISMATCH")
             | ("Login", "MFA_REQUIRED")
             | ("ValidateMfa", "MFA_DENIED" | "MFA_LOCKED")

@@ -78,6 +78,11 @@ impl SmallLimits {
         Self(queues)
     }
 
+    /// Replicates the log in small parts, so that a node can be cut off anywhere in it.
+    pub fn short_appends() -> Self {
+        Self([("APPEND_BYTES_MAX", 1_000), ("APPEND_WINDOW_REQUESTS", 2)].into())
+    }
+
     /// Returns a limit's small value, if it has one. Ends the run if the limit is unknown.
     pub fn get(&self, name: &str) -> Option<u64> {
         if !(GROUPS.iter().copied().flatten()).any(|(known, _)| *known == name) {

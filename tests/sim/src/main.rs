@@ -1,10 +1,11 @@
-//! The deterministic simulator. It runs the production server on three or five simulated machines,
+//! The deterministic simulator. It runs the production server on several simulated machines,
 //! injects faults while clients use the cluster, and checks the results against a model. The seed
 //! decides everything, so a failure replays exactly. See `docs/internals/simulator.md`.
 //!
 //! - [`runner`] and [`report`] run each seed in a fresh process and add up the results.
 //! - [`simulation`] steps one run, on the [`machine`]s and their [`network`].
 //! - [`scenario`] is the script of a run, with its [`faults`], [`operator`] and [`workloads`].
+//! - [`history`] is the script of the runs that recover a cluster several times.
 //! - [`plan`] holds what the seed chooses, such as small [`limits`] or a [`liveness`] run.
 //! - [`model`] checks what the clients saw, [`replicas`] the nodes' states, and [`audit`] their logs.
 
@@ -16,6 +17,7 @@ mod client;
 mod failure;
 mod faults;
 mod health;
+mod history;
 mod libc_overrides;
 mod limits;
 mod liveness;

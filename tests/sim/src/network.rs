@@ -30,6 +30,8 @@ const SEGMENT_BYTES: usize = 16 << 10;
 const HANDSHAKE_SEGMENTS: u64 = 5;
 /// It also spares small segments, as a wrong MTU does, so heartbeats pass while log entries are lost.
 const SMALL_SEGMENT_BYTES: usize = 200;
+/// The round trip to a firewall that rejects a connection.
+const REJECTION_TIME: Duration = Duration::from_millis(100);
 
 /// A process's request to its machine.
 enum Syscall {
@@ -48,6 +50,8 @@ pub struct Link {
     pub reset: Notify,
     /// The share of large segments that are lost together with their connection.
     pub resets_percent: Cell<u64>,
+    /// Whether a firewall rejects its connections.
+    is_blocked: Cell<bool>,
     /// When it will have sent the data that is queued.
     busy_until: Cell<Duration>,
     /// The number of partitions that include it. Only counted from the lower to the higher index.
@@ -89,6 +93,17 @@ impl Network {
         }
     }
 
+    /// Adds or removes a firewall between two machines. Unlike a partition, it closes their
+    /// connections, and discards the data in flight.
+    pub fn set_blocked(&self, one: usize, other: usize, is_blocked: bool) {
+        for link in [self.link(one, other), self.link(other, one)] {
+            link.is_blocked.set(is_blocked);
+            if is_blocked {
+                link.reset.notify_waiters();
+            }
+        }
+    }
+
     pub fn listen(&self, machine: usize, port: u16) -> mpsc::UnboundedReceiver<Connection> {
         let (accepted, incoming) = mpsc::unbounded_channel();
         let _ = self.syscalls[machine].send(Syscall::Listen(port, accepted));
@@ -99,6 +114,13 @@ impl Network {
         let Ok(to) = to.parse() else {
             world().fail(format_args!("a node dialed the unknown host {to}"));
         };
+        if machine::index_of(to).is_some_and(|to| self.link(machine, to).is_blocked.get()) {
+            return Box::pin(async {
+                sleep(REJECTION_TIME).await;
+                Err(io::ErrorKind::ConnectionRefused.into())
+            });
+        }
+
         let (reply, connected) = oneshot::channel();
         let _ = self.syscalls[machine].send(Syscall::Connect(to, reply));
         Box::pin(async { connected.await.map_err(io::Error::other)? })
@@ -181,9 +203,9 @@ async fn copy_both_ways(
             let length = written.read(&mut segment).await?;
             wait_for_link(from, to, length).await;
             segments += 1;
-            let resets_percent = world().network.link(from, to).resets_percent.get();
+            let link = world().network.link(from, to);
             let is_at_risk = segments > HANDSHAKE_SEGMENTS && length > SMALL_SEGMENT_BYTES;
-            if is_at_risk && random().chance(resets_percent) {
+            if link.is_blocked.get() || is_at_risk && random().chance(link.resets_percent.get()) {
                 return Err(io::ErrorKind::ConnectionReset.into());
             }
             match length {

@@ -15,8 +15,16 @@ use crate::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Initializes the first node and lets the others join. From then on, sealed nodes are unsealed.
+/// Initializes the first node and lets the others join.
 pub async fn start_cluster(client: &'static Client) {
+    initialize(client).await;
+
+    (1..world().plan.nodes).for_each(|node| world().request(Action::Start(node)));
+    wait_for_all_members(client).await;
+}
+
+/// Initializes the first node. From then on, sealed nodes are unsealed.
+pub async fn initialize(client: &'static Client) {
     world().request(Action::Start(0));
     let init = v1::InitRequest {
         secret_shares: 1,
@@ -36,8 +44,6 @@ pub async fn start_cluster(client: &'static Client) {
         spawn_local(keep_unsealed(client, node));
     }
     wait_until_serving(client, 0).await;
-    (1..world().plan.nodes).for_each(|node| world().request(Action::Start(node)));
-    wait_for_all_members(client).await;
 }
 
 async fn keep_unsealed(client: &Client, node: usize) {

@@ -14,6 +14,11 @@ use crate::{
 /// One seed in this many is a liveness run.
 const LIVENESS_PERIOD: u64 = 7;
 
+/// From this seed on, one in [`HISTORY_PERIOD`] is a recovery history. The lower seeds take unbroken
+/// turns through the faults.
+const FIRST_HISTORY_SEED: u64 = 1_000;
+const HISTORY_PERIOD: u64 = 5;
+
 /// The round trip to a distant non-voter.
 const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(100);
 
@@ -60,6 +65,13 @@ pub struct Plan {
     pub limits: SmallLimits,
     /// Set in a liveness run, which injects none of the `faults`.
     pub liveness: Option<Liveness>,
+    /// Whether the run is a recovery history, which chooses its members and faults as it goes.
+    pub is_history: bool,
+}
+
+/// Returns whether a seed's run is a recovery history.
+pub fn is_history(seed: u64) -> bool {
+    seed >= FIRST_HISTORY_SEED && seed.is_multiple_of(HISTORY_PERIOD)
 }
 
 impl Plan {
@@ -68,7 +80,9 @@ impl Plan {
     pub fn new(seed: u64, random: &Random, length: Duration) -> Self {
         let liveness_runs = seed / LIVENESS_PERIOD;
         let plan = Self::with_faults(seed - liveness_runs, random, length);
-        if seed % LIVENESS_PERIOD == LIVENESS_PERIOD - 1 {
+        if is_history(seed) {
+            plan.with_history(random)
+        } else if seed % LIVENESS_PERIOD == LIVENESS_PERIOD - 1 {
             plan.with_liveness(Liveness::new(liveness_runs, random), random)
         } else if random.chance(30) {
             plan.with_degraded_standby()
@@ -174,6 +188,7 @@ impl Plan {
             recovers: turn.is_multiple_of(3) && !faults.contains(&Fault::ChangeRole),
             loses_region: non_voters > 0 && !faults.contains(&Fault::ChangeRole),
             liveness: None,
+            is_history: false,
             faults,
             workloads,
             restores,
@@ -221,6 +236,36 @@ impl Plan {
             outage: None,
             workloads,
             length,
+            ..self
+        }
+    }
+
+    /// A history lasts long, so its steps are coarse and its nodes fast. Most keep the whole log, which
+    /// a joining node then replays through the earlier recoveries.
+    fn with_history(self, random: &Random) -> Self {
+        let purges_often = random.chance(15);
+
+        Self {
+            is_history: true,
+            nodes: 7,
+            non_voters: 0,
+            tick: Duration::from_millis(10),
+            heartbeat_ms: 200,
+            snapshot_threshold_bytes: if purges_often { 12_000 } else { 64 << 20 },
+            trailing_logs: if purges_often { 5 } else { 10_000 },
+            latency_max: Duration::from_millis(random.pick(&[1, 10])),
+            disk_ms_max: random.pick(&[0, 5]),
+            stalls_per_thousand: 0,
+            pause_points_percent: random.pick(&[0, 0, 0, 10]),
+            wakeup_ms_max: 0,
+            limits: SmallLimits::short_appends(),
+            is_audited: false,
+            recovers: false,
+            loses_region: false,
+            restores: false,
+            outage: None,
+            faults: Vec::new(),
+            workloads: Vec::new(),
             ..self
         }
     }

@@ -42,6 +42,11 @@ impl Random {
         choices[self.index(choices.len())].clone()
     }
 
+    /// Like [`Self::pick`], but there may be no choices.
+    pub fn pick_any<T: Clone>(&self, choices: &[T]) -> Option<T> {
+        (!choices.is_empty()).then(|| self.pick(choices))
+    }
+
     /// Returns true with a probability of `percent` in 100.
     pub fn chance(&self, percent: u64) -> bool {
         self.next() % 100 < percent

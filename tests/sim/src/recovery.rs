@@ -4,6 +4,7 @@
 use std::{cell::Cell, time::Duration};
 
 use futures_util::future::join_all;
+use tenure_proto::v1;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -69,7 +70,7 @@ impl Outage {
         }
         sleep(SETTLE_TIME).await;
 
-        let position = |node: &usize| world.machines[*node].inspected_position.get();
+        let position = |node: &usize| Some(world.machines[*node].inspection.get()?.position);
         let Some(chosen) = self.survivors.iter().copied().max_by_key(position) else {
             world.fail("no voter has survived");
         };
@@ -89,6 +90,13 @@ impl Outage {
             world.request(Action::Start(node));
         }
         operator::wait_for_all_members(client).await;
+
+        // A later recovery's fence would otherwise wait for the voters that were just wiped.
+        let dismiss = v1::FenceRequest {
+            dismiss: true,
+            ..Default::default()
+        };
+        client.insist(&dismiss).await;
 
         for node in 0..world.plan.nodes {
             let (_, version, _) = settle(client, node, SECRET).await;

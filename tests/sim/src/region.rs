@@ -4,12 +4,12 @@
 use std::{cell::RefCell, time::Duration};
 
 use futures_util::future::join_all;
-use tenure_proto::{Rpc, v1};
+use tenure_proto::v1;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    client::{Client, DEADLINE},
+    client::Client,
     faults::{Fault, Injector, SETTLE_TIME},
     machine, operator,
     simulation::Action,
@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the new cluster gets to fence each further node that it can reach.
 const FENCE_TIME: Duration = Duration::from_secs(4);
 /// Long enough for the old voters to be unsealed, and to elect a leader.
-const ELECTION_TIME: Duration = Duration::from_secs(5);
+pub const ELECTION_TIME: Duration = Duration::from_secs(5);
 
 /// A cluster whose last node, a non-voter, has lost power and its links to the others.
 pub struct LostRegion {
@@ -53,7 +53,7 @@ impl LostRegion {
 
     /// Recovers the survivor, which must have every write from before the time that it reports.
     pub async fn recover(&self) {
-        world().replicas.stop_comparing(self.survivor);
+        world().machines[self.survivor].cluster.set(1);
         world().request(Action::Recover(self.survivor));
         world().request(Action::Start(self.survivor));
         operator::wait_until_serving(self.client, self.survivor).await;
@@ -85,7 +85,9 @@ impl LostRegion {
         world()
             .network
             .set_partitioned(old_node, self.survivor, false);
-        self.insist(old_node, &put_request(SECRET, "1")).await;
+        self.client
+            .insist_at(old_node, &put_request(SECRET, "1"))
+            .await;
         world()
             .network
             .set_partitioned(old_node, self.survivor, true);
@@ -94,7 +96,9 @@ impl LostRegion {
             let peer = Some(v1::remove_peer_request::Peer::Name(machine::name(
                 self.survivor,
             )));
-            self.call(old_node, &v1::RemovePeerRequest { peer }).await;
+            self.client
+                .try_at(old_node, &v1::RemovePeerRequest { peer })
+                .await;
         }
         for _ in 0..random().between(0..=4) {
             self.change_a_role().await;
@@ -103,7 +107,8 @@ impl LostRegion {
 
     /// Requests a fence, and restores the links one by one until it is confirmed.
     pub async fn fence(&self) {
-        self.insist(self.survivor, &v1::FenceRequest::default())
+        self.client
+            .insist_at(self.survivor, &v1::FenceRequest::default())
             .await;
 
         let first = random().index(self.survivor);
@@ -130,7 +135,9 @@ impl LostRegion {
 
     /// Checks that the old cluster acknowledges no write, also after restarts without the new one.
     pub async fn check_fenced(&self) {
-        self.insist(self.survivor, &put_request(SECRET, "2")).await;
+        self.client
+            .insist_at(self.survivor, &put_request(SECRET, "2"))
+            .await;
         world().request(Action::Kill(self.survivor));
 
         self.fail_if_writable().await;
@@ -140,7 +147,7 @@ impl LostRegion {
 
     async fn fail_if_writable(&self) {
         let writes = join_all((0..self.survivor).map(async |node| {
-            self.insist(node, &put_request(SECRET, "3")).await;
+            self.client.insist_at(node, &put_request(SECRET, "3")).await;
             world().fail(format_args!(
                 "n{node} acknowledged a write after its cluster was fenced"
             ));
@@ -156,10 +163,14 @@ impl LostRegion {
 
         if node < world().plan.voters() {
             let peer = Some(v1::demote_peer_request::Peer::Name(name));
-            self.call(node, &v1::DemotePeerRequest { peer }).await;
+            self.client
+                .try_at(node, &v1::DemotePeerRequest { peer })
+                .await;
         } else {
             let peer = Some(v1::promote_peer_request::Peer::Name(name));
-            self.call(node, &v1::PromotePeerRequest { peer }).await;
+            self.client
+                .try_at(node, &v1::PromotePeerRequest { peer })
+                .await;
         }
     }
 
@@ -170,26 +181,11 @@ impl LostRegion {
     }
 
     async fn fence_status(&self) -> v1::FenceStatus {
-        let response = self.insist(self.survivor, &v1::GetFenceRequest {}).await;
+        let response = self
+            .client
+            .insist_at(self.survivor, &v1::GetFenceRequest::default())
+            .await;
         response.status.unwrap_or_default()
-    }
-
-    async fn call<R: Rpc>(&self, node: usize, request: &R) -> Option<R::Answer> {
-        let root = self.client.root();
-        self.client
-            .call(node, &root, request, DEADLINE, true)
-            .await
-            .result
-            .ok()
-    }
-
-    async fn insist<R: Rpc>(&self, node: usize, request: &R) -> R::Answer {
-        loop {
-            if let Some(response) = self.call(node, request).await {
-                return response;
-            }
-            sleep(POLL_INTERVAL).await;
-        }
     }
 }
 
@@ -233,7 +229,8 @@ async fn stop_under_faults(client: &'static Client, survivor: usize) {
     injector.repaired().await;
 }
 
-async fn restart(nodes: &[usize]) {
+/// Cuts the power of these nodes, and starts them again.
+pub async fn restart(nodes: &[usize]) {
     for action in [Action::PowerOff, Action::Start] {
         nodes.iter().for_each(|node| world().request(action(*node)));
         sleep(SETTLE_TIME).await;

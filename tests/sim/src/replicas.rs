@@ -27,6 +27,13 @@ const PENDING_CLEANUP: [Table; 3] = [[2, 19], [2, 25], [2, 53]];
 
 type Checksums = BTreeMap<Table, u32>;
 
+/// A cluster, and a term or an index in its log.
+type Position = (usize, u64);
+
+fn position(node: usize, number: u64) -> Position {
+    (world().machines[node].cluster.get(), number)
+}
+
 /// What the first node to apply a log entry reported.
 struct Entry {
     node: usize,
@@ -39,22 +46,20 @@ struct Entry {
 pub struct Replicas {
     /// The newest state of each node that is up.
     states: RefCell<BTreeMap<usize, Box<dyn Replica>>>,
-    leaders: RefCell<BTreeMap<u64, usize>>,
-    entries: RefCell<BTreeMap<u64, Entry>>,
-    checksums: RefCell<BTreeMap<u64, (usize, Checksums)>>,
+    leaders: RefCell<BTreeMap<Position, usize>>,
+    entries: RefCell<BTreeMap<Position, Entry>>,
+    checksums: RefCell<BTreeMap<Position, (usize, Checksums)>>,
     /// The size of the last state that was hashed.
     state_bytes: Cell<u64>,
-    /// A node that forms a cluster of its own.
-    separate: Cell<Option<usize>>,
 }
 
 impl Replicas {
     pub fn elected(&self, node: usize, term: u64) {
-        if self.separate.get() == Some(node) {
-            return;
-        }
-
-        let other = *self.leaders.borrow_mut().entry(term).or_insert(node);
+        let other = *self
+            .leaders
+            .borrow_mut()
+            .entry(position(node, term))
+            .or_insert(node);
         if other != node {
             world().fail(format_args!("n{other} and n{node} both led term {term}"));
         }
@@ -75,18 +80,9 @@ impl Replicas {
         self.checksums.take();
     }
 
-    /// Ignores a node from now on, because it is recovered while the others carry on.
-    pub fn stop_comparing(&self, node: usize) {
-        self.separate.set(Some(node));
-    }
-
     pub fn entry_applied(&self, node: usize, index: u64, content: &[u8]) {
-        if self.separate.get() == Some(node) {
-            return;
-        }
-
         let (checksum, mut entries) = (crc32fast::hash(content), self.entries.borrow_mut());
-        let first = entries.entry(index).or_insert(Entry {
+        let first = entries.entry(position(node, index)).or_insert(Entry {
             node,
             checksum,
             applied_at: world().elapsed.get(),
@@ -100,10 +96,6 @@ impl Replicas {
     }
 
     pub fn state_reached(&self, node: usize, state: Box<dyn Replica>) {
-        if self.separate.get() == Some(node) {
-            return;
-        }
-
         let stride = (self.state_bytes.get() / HASHED_BYTES_PER_INDEX).next_power_of_two();
         // An empty state has index 0 too.
         if state.index() > 0 && state.index().is_multiple_of(stride.max(STRIDE_MIN)) {
@@ -132,7 +124,9 @@ impl Replicas {
         let tables = hashers.into_iter();
         let own: Checksums = tables.map(|(table, sum)| (table, sum.finalize())).collect();
         let (index, mut checksums) = (state.index(), self.checksums.borrow_mut());
-        let (other, first) = checksums.entry(index).or_insert((node, own.clone()));
+        let (other, first) = checksums
+            .entry(position(node, index))
+            .or_insert((node, own.clone()));
         let mut tables = own.keys().chain(first.keys());
         if let Some(table) = tables.find(|table| own.get(*table) != first.get(*table)) {
             world().fail(format_args!(
@@ -157,9 +151,14 @@ impl Replicas {
         }
     }
 
+    /// Returns the index of a node's state, if the node is up and has joined a cluster.
+    pub fn applied_index(&self, node: usize) -> Option<u64> {
+        Some(self.states.borrow().get(&node)?.index())
+    }
+
     /// Returns how long ago another node applied the next entry that this one has not.
     pub fn lag(&self, node: usize) -> Option<Duration> {
-        let next = self.states.borrow().get(&node)?.index() + 1;
+        let next = position(node, self.applied_index(node)? + 1);
         Some(world().elapsed.get() - self.entries.borrow().get(&next)?.applied_at)
     }
 
@@ -171,7 +170,8 @@ impl Replicas {
     /// Estimates cluster time from the newest entry. The estimate is behind by that entry's commit.
     pub fn cluster_time_ms(&self) -> u64 {
         let estimate = self.with_newest(|state| {
-            let age = world().elapsed.get() - self.entries.borrow().get(&state.index())?.applied_at;
+            let newest = position(0, state.index());
+            let age = world().elapsed.get() - self.entries.borrow().get(&newest)?.applied_at;
             Some(state.time_ms() + age.as_millis() as u64)
         });
         estimate.unwrap_or_default()

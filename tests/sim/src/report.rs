@@ -32,7 +32,6 @@ const PATHS: &[&str] = &[
     "non-voters lost without a failed call",
     "plan on uncommitted rows discarded",
     "proposed entry failed",
-    "read confirmed by an outdated response",
     "read confirmed by a member's vote",
     "read waits for apply",
     "replaced key share submitted",
@@ -51,6 +50,16 @@ const PATHS: &[&str] = &[
     "write evicted from the conflict window",
     "write rejected for lack of request slots",
     "write waits for the backlog",
+];
+
+/// The situations that recovery histories reach.
+const HISTORIES: &[&str] = &[
+    "confirmation awaited",
+    "join interrupted",
+    "recovered cluster recovered again",
+    "recovered cluster restored",
+    "removed member recovered",
+    "two survivors reported each other",
 ];
 
 /// The result of one seed.
@@ -112,6 +121,7 @@ impl Report {
     pub fn new() -> Self {
         let names = (Fault::ALL.iter().map(|fault| format!("fault: {fault:?}")))
             .chain(OTHER_FAULTS.iter().map(|name| format!("fault: {name}")))
+            .chain(HISTORIES.iter().map(|name| format!("history: {name}")))
             .chain(PATHS.iter().map(|name| format!("path: {name}")));
         Self {
             counts: names.map(|name| (name, (0, 0))).collect(),

@@ -10,6 +10,7 @@ use std::{
 };
 
 use crate::{
+    plan,
     report::{Report, Summary},
     simulation::{self, DEFAULT_LENGTH_SECONDS},
     watchdog,
@@ -36,6 +37,9 @@ pub struct Options {
     /// Run this many seeds at once.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     jobs: u64,
+    /// Skip the seeds that are not recovery histories.
+    #[arg(long)]
+    histories: bool,
     /// Run each seed twice, and fail if the traces differ.
     #[arg(long)]
     twice: bool,
@@ -50,7 +54,9 @@ pub fn run(options: &Options) -> io::Result<bool> {
     let new_seed = SystemTime::now().duration_since(UNIX_EPOCH);
     let first = (options.first_seed).unwrap_or(new_seed.unwrap_or_default().as_millis() as u64);
     println!("starting at seed {first}");
-    let seeds = (first..=u64::MAX).take(options.seeds.map_or(usize::MAX, |count| count as usize));
+    let seeds = (first..=u64::MAX)
+        .filter(|seed| !options.histories || plan::is_history(*seed))
+        .take(options.seeds.map_or(usize::MAX, |count| count as usize));
     let state = Mutex::new((seeds, Report::new()));
     let lock = || state.lock().unwrap_or_else(PoisonError::into_inner);
     let next_seed = || {

@@ -11,7 +11,7 @@ use crate::{
     audit,
     client::{Client, DEADLINE},
     faults::{Fault, Injector},
-    health, operator,
+    health, history, operator,
     recovery::Outage,
     region::LostRegion,
     workloads::{self, Load, restore},
@@ -26,6 +26,10 @@ const SUCCESSES_MIN: u64 = 50;
 pub async fn run() {
     let (world, plan) = (world(), &world().plan);
     let client: &'static Client = Box::leak(Box::new(Client::new()));
+    if plan.is_history {
+        return history::run(client).await;
+    }
+
     step("start the cluster", operator::start_cluster(client)).await;
     let load = step("set up the workloads", Load::start(client)).await;
     let successes_before = world.counted("result", "success");
@@ -243,7 +247,7 @@ fn check_model() {
 }
 
 /// Runs a step of the script, and fails the run if it takes too long.
-async fn step<T>(name: &str, step: impl Future<Output = T>) -> T {
+pub async fn step<T>(name: &str, step: impl Future<Output = T>) -> T {
     world().trace(format_args!("STEP {name}"));
     let done = timeout(STEP_TIME_MAX, step).await;
     done.unwrap_or_else(|_| world().fail(format_args!("failed to {name} in {STEP_TIME_MAX:?}")))

@@ -55,7 +55,7 @@ impl Shares {
         knows && self.possible.borrow().iter().eq([share])
     }
 
-    /// Submits a share that may be current. Returns whether the node is unsealed.
+    /// Submits a share that may be current. Returns whether the node is unsealed, or never will be.
     pub async fn unseal(&self, client: &Client, node: usize) -> bool {
         let share = self.pick();
         let request = unseal_request(share.clone());
@@ -64,6 +64,10 @@ impl Shares {
         if is_rejected && self.must_accept(node, &share) {
             world().fail(format_args!("n{node} rejected the current key share"));
         }
+        if reply.reason() == "FENCED" {
+            return true;
+        }
+
         let status = reply.result.ok().and_then(|response| response.status);
         status.is_some_and(|status| !status.sealed)
     }

@@ -14,6 +14,10 @@ use std::{
 /// The fixed seeds are split into this many tests, so that they can run beside others.
 const SHARDS: u64 = 5;
 const SEEDS_PER_SHARD: u64 = 11;
+/// Any change to the server changes what each seed reaches. The coverage tests therefore continue with
+/// further seeds while something is missing, up to these limits.
+const COVERAGE_SHARDS_MAX: u64 = SHARDS * 3;
+const HISTORY_BATCHES_MAX: u64 = 10;
 
 /// Runs the simulator, which must succeed, and returns its report.
 #[cfg(test)]
@@ -119,12 +123,42 @@ shards! {
 #[ignore = "system: more simulator seeds"]
 fn fixed_seeds_reach_every_fault() {
     let mut missed = unreached(&run_shard(0));
-    for shard in 1..SHARDS {
+    missed.retain(|name| !name.starts_with("history: "));
+    missed.retain(|name| !RAREST_PATHS.iter().any(|path| name.ends_with(path)));
+
+    for shard in 1..COVERAGE_SHARDS_MAX {
+        if missed.is_empty() {
+            break;
+        }
         missed = &missed & &unreached(&run_shard(shard));
     }
 
-    missed.retain(|name| !RAREST_PATHS.iter().any(|path| name.ends_with(path)));
     assert!(missed.is_empty(), "no seed reaches {missed:#?}");
+}
+
+/// Runs a batch of recovery histories, which must pass, and returns its report.
+#[cfg(test)]
+fn run_histories(batch: u64) -> String {
+    let first_seed = 1_000 * (batch + 1);
+    simulate(&format!(
+        "run --histories --first-seed {first_seed} --seeds 8"
+    ))
+}
+
+#[test]
+#[ignore = "system: more simulator seeds"]
+fn recovery_histories_pass_and_reach_every_situation() {
+    let mut missed = unreached(&run_histories(0));
+    missed.retain(|name| name.starts_with("history: "));
+
+    for batch in 1..HISTORY_BATCHES_MAX {
+        if missed.is_empty() {
+            break;
+        }
+        missed = &missed & &unreached(&run_histories(batch));
+    }
+
+    assert!(missed.is_empty(), "no history reaches {missed:#?}");
 }
 
 /// The first liveness run with heavy traffic.
@@ -152,6 +186,7 @@ fn late_renewals_do_not_delay_expiry() {
 #[ignore = "system: more simulator seeds"]
 fn seeds_replay_exactly() {
     simulate("run --first-seed 28 --seeds 2 --twice");
+    simulate("run --histories --first-seed 1000 --seeds 1 --twice");
 }
 
 #[test]

@@ -57,6 +57,23 @@ pub enum Scheduling {
     Frozen,
 }
 
+/// The output of `recover` before it is confirmed.
+#[derive(Clone, Copy)]
+pub struct Inspection {
+    /// The term and index of the last entry.
+    pub position: (u64, u64),
+    pub has_other_members: bool,
+    pub is_removed: bool,
+    pub holds_expiration: bool,
+}
+
+/// How a node without data joins a cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct JoinTarget {
+    pub through: usize,
+    pub is_non_voter: bool,
+}
+
 /// The parts of a machine that faults change.
 pub struct Machine {
     index: usize,
@@ -72,8 +89,12 @@ pub struct Machine {
     pub has_restarted: Cell<bool>,
     /// Whether the operator has reason to unseal it.
     pub may_be_sealed: Cell<bool>,
-    /// The term and index that `recover` last printed for its data directory.
-    pub inspected_position: Cell<(u64, u64)>,
+    /// What `recover` last printed for its data directory, unless it rejected the node.
+    pub inspection: Cell<Option<Inspection>>,
+    /// The cluster of its data directory. A node that is recovered beside its old cluster starts another.
+    pub cluster: Cell<usize>,
+    /// Replaces the plan's `retry_join` settings.
+    pub join: Cell<Option<JoinTarget>>,
 }
 
 impl Machine {
@@ -88,7 +109,9 @@ impl Machine {
             starts: Cell::new(0),
             has_restarted: Cell::new(false),
             may_be_sealed: Cell::new(false),
-            inspected_position: Cell::default(),
+            inspection: Cell::default(),
+            cluster: Cell::default(),
+            join: Cell::default(),
         }
     }
 

@@ -14,7 +14,7 @@ use tenure_edge::{config::Environment, limits::INFLIGHT_REQUESTS_MAX};
 use tenure_server::{
     RunError,
     config::Config,
-    recover::{SurvivingNode, recover},
+    recover::{RecoverError, SurvivingNode, holds_expiration, recover},
 };
 use tokio::{
     runtime::{Builder, Runtime},
@@ -23,7 +23,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{API_PORT, Machine, PEER_PORT, Scheduling, address, files, name};
+use super::{API_PORT, Inspection, Machine, PEER_PORT, Scheduling, address, files, name};
 use crate::{
     audit, libc_overrides,
     world::{random, world},
@@ -113,10 +113,23 @@ impl Process {
         let data = self.data.as_ref().ok_or("the node has no data directory")?;
         self.machine().enter();
 
-        let survivor = new_runtime()?.block_on(SurvivingNode::open(data))?;
-        self.machine()
-            .inspected_position
-            .set((survivor.last_term(), survivor.last_index()));
+        let inspection = match new_runtime()?.block_on(SurvivingNode::open(data)) {
+            Ok(survivor) => Some(Inspection {
+                position: (survivor.last_term(), survivor.last_index()),
+                has_other_members: survivor.others().count() > 0,
+                is_removed: survivor.is_removed(),
+                holds_expiration: holds_expiration(&survivor, false),
+            }),
+            Err(RecoverError::NotMember | RecoverError::AlreadySoleMember)
+                if world().plan.is_history =>
+            {
+                None
+            }
+            Err(error) => return Err(error.into()),
+        };
+
+        self.machine().inspection.set(inspection);
+        world().replicas.forget(self.node);
         Ok(())
     }
 
@@ -219,12 +232,16 @@ fn create_data_directory() -> io::Result<PathBuf> {
 
 fn config(node: usize, data: &Path) -> Result<Config, Box<dyn Error>> {
     let plan = &world().plan;
-    let others = (0..plan.nodes).filter(|other| *other != node).map(address);
-    let joins: String = others
+    let (targets, is_non_voter) = match world().machines[node].join.get() {
+        Some(join) => (join.through..join.through + 1, join.is_non_voter),
+        None => (0..plan.nodes, plan.non_voter_nodes().contains(&node)),
+    };
+    let joins: String = targets
+        .filter(|other| *other != node)
+        .map(address)
         .map(|ip| format!("retry_join {{ leader_peer_addr = \"{ip}:{PEER_PORT}\" }}\n"))
         .collect();
     let (ip, name, data) = (address(node), name(node), data.display());
-    let is_non_voter = plan.non_voter_nodes().contains(&node);
     let requests_max = plan.limits.get("INFLIGHT_REQUESTS_MAX");
     let requests_max = requests_max.unwrap_or(INFLIGHT_REQUESTS_MAX as u64);
     let read_confirmation = if plan.confirms_reads_by_quorum {

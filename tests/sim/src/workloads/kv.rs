@@ -23,6 +23,15 @@ pub fn put_request(path: &str, value: &str) -> v1::PutSecretRequest {
     }
 }
 
+pub fn mount_request() -> v1::MountRequest {
+    v1::MountRequest {
+        path: "secret".to_owned(),
+        r#type: "kv-v2".to_owned(),
+        request_id: "mount".to_owned(),
+        ..Default::default()
+    }
+}
+
 pub fn get_request(path: &str) -> v1::GetSecretRequest {
     v1::GetSecretRequest {
         path: path.to_owned(),

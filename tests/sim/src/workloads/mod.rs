@@ -32,7 +32,7 @@ use tokio::{sync::Semaphore, time::sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::calls::{LEASE_PREFIX, Lease, Token};
-pub use self::kv::{put_request, settle};
+pub use self::kv::{mount_request, put_request, settle};
 use crate::{
     client::Client,
     liveness::Traffic,
@@ -138,12 +138,7 @@ impl Load {
             watched_versions: RefCell::default(),
             is_watch_compacted: Cell::default(),
         }));
-        let mount = v1::MountRequest {
-            path: "secret".to_owned(),
-            r#type: "kv-v2".to_owned(),
-            request_id: "mount".to_owned(),
-            ..Default::default()
-        };
+        let mount = mount_request();
         let mut policy = policy_request(POLICY, "*", r#""create", "read", "update""#);
         let all_leases = format!("sys/leases/watch/{LEASE_PREFIX}*");
         policy.policy += "\n";

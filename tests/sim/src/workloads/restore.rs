@@ -31,7 +31,7 @@ pub fn save_during(client: &'static Client, period: Duration) -> JoinHandle<Save
     spawn_local(async move {
         sleep(random().millis(0..=period.as_millis() as u64)).await;
         loop {
-            match save(client).await {
+            match save(client, world().any_node()).await {
                 Some(saved) => return saved,
                 None => sleep(Duration::from_millis(200)).await,
             }
@@ -39,10 +39,10 @@ pub fn save_during(client: &'static Client, period: Duration) -> JoinHandle<Save
     })
 }
 
-async fn save(client: &Client) -> Option<Saved> {
+/// Makes one attempt to save a snapshot.
+pub async fn save(client: &Client, node: usize) -> Option<Saved> {
     let (start, root, request) = (world().now(), client.root(), v1::SaveSnapshotRequest {});
-    let opened =
-        client.open::<v1::SaveSnapshotRequest>(world().any_node(), &root, encode([request]));
+    let opened = client.open::<v1::SaveSnapshotRequest>(node, &root, encode([request]));
     let (mut messages, mut file) = (opened.await.ok()?, Vec::new());
     loop {
         match messages.next(DEADLINE).await {
@@ -63,21 +63,28 @@ impl Saved {
 
     /// Repeats the restore until it succeeds.
     pub async fn restore(&self, client: &Client) {
-        loop {
-            let chunks = self.file.chunks(64 << 10);
-            let parts = [Part::Options(v1::RestoreOptions::default())].into_iter();
-            let parts = parts.chain(chunks.map(|chunk| Part::Data(chunk.to_vec().into())));
-            let requests =
-                encode(parts.map(|part| v1::RestoreSnapshotRequest { part: Some(part) }));
-            let (node, root) = (world().any_node(), client.root());
-            let opened = client.open::<v1::RestoreSnapshotRequest>(node, &root, requests);
-            if let Ok(mut response) = opened.await
-                && response.next(DEADLINE).await.is_ok()
-            {
-                return world().count("fault", "Restore");
-            }
+        while !self.try_restore(client, world().any_node()).await {
             sleep(Duration::from_millis(200)).await;
         }
+    }
+
+    /// Makes one attempt to restore the snapshot. Returns whether it was acknowledged.
+    pub async fn try_restore(&self, client: &Client, node: usize) -> bool {
+        let chunks = self.file.chunks(64 << 10);
+        let parts = [Part::Options(v1::RestoreOptions::default())].into_iter();
+        let parts = parts.chain(chunks.map(|chunk| Part::Data(chunk.to_vec().into())));
+        let requests = encode(parts.map(|part| v1::RestoreSnapshotRequest { part: Some(part) }));
+
+        let root = client.root();
+        let opened = client.open::<v1::RestoreSnapshotRequest>(node, &root, requests);
+        if let Ok(mut response) = opened.await
+            && response.next(DEADLINE).await.is_ok()
+        {
+            world().count("fault", "Restore");
+            return true;
+        }
+
+        false
     }
 
     /// Reads the secrets on every node, and reports them as of the time of the save.
