@@ -16,7 +16,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tenure_backends::{connections, database::DatabaseServer, mounts_with_passwords};
 use tenure_core::{
-    cluster_version,
     state::{
         ConnectionKey, ExpirationHolds, OrphanSearch, OrphanSearches, RestoreMarks, Txn, View,
     },
@@ -122,7 +121,8 @@ impl SearchTask {
                             UNLEASED_USERS,
                             "Database users whose leases were lost in a restore or quorum recovery \
                              may still work, because they could not be found or dropped. See the \
-                             log for the cause.",
+                             log for the cause. Repair a failing connection in place: deleting it \
+                             ends its search.",
                         );
                         backoff_ms = (backoff_ms * 2).min(ORPHANS_RETRY_MS_MAX);
                         retry_at = Instant::now() + Duration::from_millis(backoff_ms);
@@ -172,6 +172,7 @@ impl SearchTask {
             let Some(server) = servers.get(&connection) else {
                 tracing::warn!(
                     mount_id = %connection.mount,
+                    connection_hash = hex::encode(connection.name.as_bytes()),
                     "a database connection was deleted before it was searched; drop its users \
                      without a lease by hand"
                 );
@@ -219,15 +220,23 @@ impl SearchTask {
     /// Stores the progress if it has changed and the cluster version allows it. Returns whether the
     /// stored record is now current.
     async fn store(&self, search: &OrphanSearch) -> bool {
-        let mut is_supported = false;
+        // The cluster version never decreases, so the transaction need not check it again.
+        let version = self
+            .state
+            .node
+            .view()
+            .map_or(0, |view| view.cluster_version());
+        if version < ClusterVersion::V8.get() {
+            return false;
+        }
+
         let committed = self
             .state
             .commit(Instant::now() + STEP_TIMEOUT, |_, view, _| {
                 check_not_restored_again(view, search)?;
 
-                is_supported = cluster_version::is_at_least(view, ClusterVersion::V8);
                 let stored = view.get::<OrphanSearches>(&())?;
-                if !is_supported || stored.is_some_and(|row| row.value == *search) {
+                if stored.is_some_and(|row| row.value == *search) {
                     return Ok(None);
                 }
 
@@ -241,7 +250,7 @@ impl SearchTask {
             tracing::info!("the search for database users without a lease is complete");
         }
 
-        committed.is_ok() && is_supported
+        committed.is_ok()
     }
 
     /// Drops the users that were created through this connection and have no lease.
