@@ -39,7 +39,8 @@ pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>
 pub type Revision = u64;
 
 /// A membership to append as it is. Unlike openraft's own edits, it can begin a joint change where
-/// openraft would need none. The caller must make it conditional on the membership that it replaces.
+/// openraft would need none. Unlike `Raft::append_membership`, it can change a member's role or address.
+/// The caller must make it conditional on the membership that it replaces.
 #[derive(Debug)]
 pub struct NextMembership(pub Membership);
 

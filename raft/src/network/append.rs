@@ -2,20 +2,14 @@
 //!
 //! Only [`APPEND_WINDOW_REQUESTS`] requests await a response at a time. The entries that accumulate
 //! meanwhile are sent together, so a follower with a slow disk gets larger requests, not a backlog.
-//!
-//! openraft's request stream holds a lock while it reads the log, and HTTP/2 can stop polling it in the
-//! middle of a read. The next stream and log purges wait for that lock. The gRPC request body
-//! (`RequestStream`) therefore shares the request stream with a guard in the response stream
-//! (`SourceGuard`), which drops it as soon as the responses end, fail or are dropped.
 
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Context, Poll, ready},
     time::Duration,
 };
 
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{FutureExt, Stream, StreamExt, stream};
 use openraft::{
     RPCTypes,
     base::BoxStream,
@@ -55,21 +49,21 @@ where
 
     let vote = first.vote;
     let needed_commit = network.peers.progress().watch_needed_commit(network.target);
-    let input = merge_commit_notices(stream::iter([first]).chain(input).boxed(), needed_commit);
+    let input = stream::iter([first]).chain(stream::unfold(input, next_detached));
+    let input = merge_commit_notices(input.boxed(), needed_commit)
+        .fuse()
+        .boxed();
+
     let stall_timeout = (network.heartbeat_timeout * 4).max(Duration::from_millis(APPEND_STALL_MS));
     let mut client = network.client(network.append_class)?;
 
     let (sent, watch_sent) = watch::channel(0);
     let (record_send_time, send_times) = mpsc::channel(limit!(APPEND_WINDOW_REQUESTS));
-    let source = Arc::new(Mutex::new(Some(Source {
+    let opening = client.append(RequestStream {
         input,
         sent,
         send_times: PollSender::new(record_send_time),
-    })));
-    // From here on, the input is dropped with the response stream or when this call fails.
-    let guard = SourceGuard(source.clone());
-
-    let opening = client.append(RequestStream(source));
+    });
     let responses = match tokio::time::timeout(stall_timeout, opening).await {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => {
@@ -90,7 +84,6 @@ where
         send_times,
         received: 0,
         stall_timeout,
-        _guard: guard,
     };
 
     let responses = stream::unfold(Some(session), |session| async {
@@ -105,60 +98,46 @@ where
     Ok(responses.boxed())
 }
 
-/// openraft's request stream, and the number and times of the requests passed to the transport.
-struct Source {
+/// Returns the next request and the rest of `input`. Once started, this completes without being polled.
+///
+/// openraft's request stream holds a lock while it reads the log, and HTTP/2 can stop polling it in the
+/// middle of a read. A purge would wait for that lock, and all of Raft's later commands for the purge.
+async fn next_detached<S>(mut input: S) -> Option<(S::Item, S)>
+where
+    S: Stream<Item: Send> + Send + Unpin + 'static,
+{
+    if let Some(request) = input.next().now_or_never() {
+        return Some((request?, input));
+    }
+
+    // The task cannot leak: openraft ends `input` when it stops using the responses.
+    let task = tokio::spawn(async move { Some((input.next().await?, input)) });
+    task.await.ok()?
+}
+
+/// The gRPC request body. Records the number and times of the requests that it yields.
+struct RequestStream {
     input: BoxStream<'static, AppendEntriesRequest<TypeConfig>>,
     sent: watch::Sender<u64>,
     /// Has room for one time for each request of the window.
     send_times: PollSender<SendTime>,
 }
 
-type Shared = Arc<Mutex<Option<Source>>>;
-
-fn lock(source: &Shared) -> MutexGuard<'_, Option<Source>> {
-    source.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// The gRPC request body. Reads from the shared request stream until that ends or is dropped.
-struct RequestStream(Shared);
-
 impl Stream for RequestStream {
     type Item = internal::AppendRequest;
 
-    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let mut guard = lock(&self.0);
-        let Some(source) = guard.as_mut() else {
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        // Wait for room first, because openraft chooses a request's entries when it is polled.
+        if ready!(self.send_times.poll_reserve(cx)).is_err() {
+            return Poll::Ready(None);
+        }
+        let Some(request) = ready!(self.input.poll_next_unpin(cx)) else {
             return Poll::Ready(None);
         };
 
-        // Wait for room first, because openraft chooses a request's entries when it is polled.
-        if ready!(source.send_times.poll_reserve(cx)).is_err() {
-            return Poll::Ready(None);
-        }
-
-        match source.input.poll_next_unpin(cx) {
-            Poll::Ready(Some(request)) => {
-                let _ = source.send_times.send_item(SendTime::now());
-                source.sent.send_modify(|sent| *sent += 1);
-                drop(guard);
-                Poll::Ready(Some(wire::append_request_to_proto(&request)))
-            }
-            Poll::Ready(None) => {
-                *guard = None;
-                Poll::Ready(None)
-            }
-            Poll::Pending => Poll::Pending,
-        }
-    }
-}
-
-/// Held by the response stream. Drops the shared request stream when it is dropped.
-struct SourceGuard(Shared);
-
-impl Drop for SourceGuard {
-    fn drop(&mut self) {
-        let source = lock(&self.0).take();
-        drop(source);
+        let _ = self.send_times.send_item(SendTime::now());
+        self.sent.send_modify(|sent| *sent += 1);
+        Poll::Ready(Some(wire::append_request_to_proto(&request)))
     }
 }
 
@@ -172,7 +151,6 @@ struct Session<'s> {
     send_times: mpsc::Receiver<SendTime>,
     received: u64,
     stall_timeout: Duration,
-    _guard: SourceGuard,
 }
 
 impl Session<'_> {
@@ -291,5 +269,32 @@ impl Network {
                 Ok(result)
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use tokio::{
+        sync::Mutex,
+        time::{sleep, timeout},
+    };
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_log_read_finishes_although_the_transport_stops_polling() {
+        static READER: Mutex<()> = Mutex::const_new(());
+        let read = stream::once(async {
+            let _reader = READER.lock().await;
+            sleep(Duration::from_millis(1)).await;
+        });
+
+        let mut next = pin!(next_detached(read.boxed()));
+        assert!(next.as_mut().now_or_never().is_none());
+
+        assert!(timeout(Duration::from_secs(1), READER.lock()).await.is_ok());
+        assert!(next.await.is_some());
     }
 }

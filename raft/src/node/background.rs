@@ -198,9 +198,22 @@ impl Node {
         let Some(core) = self.core() else { return };
 
         // Raft publishes its stored state before it handles the first request.
-        if let Ok(vote) = core.raft.with_raft_state(|state| *state.vote_ref()).await {
-            self.campaign_after_lease(core, vote.leader_id.voted_for)
-                .await;
+        let Ok(vote) = core.raft.with_raft_state(|state| *state.vote_ref()).await else {
+            return;
+        };
+        self.campaign_after_lease(core, vote.leader_id.voted_for)
+            .await;
+
+        // This node may be unsealed between now and the end of that timeout.
+        let timeout_end = core.started + self.shared.config.timing.lease() * 2;
+        while vote.committed
+            && !self.shared.unsealed.load(Ordering::Acquire)
+            && Instant::now() < timeout_end
+        {
+            tokio::time::sleep(TICK).await;
+            if core.log.vote() == Some(vote) && self.may_campaign(core) {
+                let _ = core.raft.trigger().elect(true).await;
+            }
         }
     }
 

@@ -1,12 +1,8 @@
 //! Tests of append streams, timeouts, operator certificates and server shutdown.
 
-use std::{
-    pin::Pin,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::atomic::Ordering, time::Duration};
 
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{StreamExt, stream};
 use openraft::{
     RaftNetworkFactory,
     errors::RPCError,
@@ -20,7 +16,8 @@ use tenure_raft::{
     tls::{OperatorCertificate, PeerTlsOptions},
     types::{Member, TypeConfig, Vote},
 };
-use tokio::{io::AsyncReadExt, net::TcpListener, net::TcpStream};
+use tokio::{io::AsyncReadExt, net::TcpListener, net::TcpStream, sync::mpsc};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
 use crate::peers::support::{
@@ -39,20 +36,6 @@ fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
 /// Append streams ignore openraft's deadline, which is only one heartbeat interval.
 fn option() -> RPCOption {
     RPCOption::new(Duration::ZERO)
-}
-
-/// A stream whose drop is observable through the `Arc`'s count.
-struct DropTracked<S>(S, #[allow(dead_code)] Arc<()>);
-
-impl<S: Stream + Unpin> Stream for DropTracked<S> {
-    type Item = S::Item;
-
-    fn poll_next(
-        mut self: Pin<&mut Self>,
-        cx: &mut std::task::Context<'_>,
-    ) -> std::task::Poll<Option<S::Item>> {
-        self.0.poll_next_unpin(cx)
-    }
 }
 
 #[tokio::test]
@@ -106,26 +89,23 @@ async fn heartbeats_share_a_stream_until_the_disk_stalls() {
 
 #[tokio::test]
 #[ignore = "system: real time"]
-async fn idle_append_stream_stays_open_and_drops_its_input() {
+async fn idle_append_stream_stays_open_until_its_input_ends() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
     let mut factory = NetworkFactory::new(a.peers.clone(), Timing::default());
     let mut network = factory.new_client(2, &b.member()).await;
-    let alive = Arc::new(());
-    let requests = DropTracked(
-        stream::iter([heartbeat()]).chain(stream::pending()),
-        alive.clone(),
-    );
+    let (input, later) = mpsc::channel(1);
+    let requests = stream::iter([heartbeat()]).chain(ReceiverStream::new(later));
     let mut responses = network.stream_append(requests, option()).await.unwrap();
     assert!(matches!(responses.next().await, Some(Ok(Ok(None)))));
     // No response is outstanding, so the stream does not time out.
     let next_response = tokio::time::timeout(Duration::from_secs(5), responses.next()).await;
     assert!(next_response.is_err(), "{next_response:?}");
-    assert_eq!(Arc::strong_count(&alive), 2);
-    drop(responses);
-    // The request stream is dropped immediately, without waiting for HTTP/2.
-    assert_eq!(Arc::strong_count(&alive), 1);
+
+    drop(input);
+    assert!(with_timeout("the end", responses.next()).await.is_none());
+
     a.stop().await;
     b.stop().await;
 }
