@@ -152,6 +152,18 @@ impl Lineage {
             .collect()
     }
 
+    /// Returns whether a recovery's fence must be confirmed once the links work. The old cluster may
+    /// reject it if another member has taken the survivor's name.
+    pub fn must_confirm(&self, recovery: &Recovery) -> bool {
+        let old = &self.clusters[recovery.old_cluster];
+        let same_name = old
+            .members
+            .iter()
+            .filter(|one| one.node == recovery.survivor);
+
+        recovery.can_fence && old.has_majority() && same_name.count() == 1
+    }
+
     /// Records a request to fence one of a cluster's recoveries, or all of them.
     pub fn request_fence(&mut self, cluster: usize, only: Option<usize>) {
         let recoveries = self.clusters[cluster].recoveries.clone();

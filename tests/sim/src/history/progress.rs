@@ -45,8 +45,7 @@ impl History {
         self.any_node(cluster, |one| one.always_votes && one.is_reliable())
     }
 
-    /// Requests all fences. Each must be confirmed if its old cluster still has a majority, unless it
-    /// is dismissed.
+    /// Requests all fences. Each that can be confirmed must be, unless it is dismissed.
     async fn confirm_fences(&self, cluster: usize) -> Option<()> {
         let node = self.any_voter(cluster)?;
         let recoveries = self.cluster(cluster).recoveries.clone();
@@ -60,7 +59,7 @@ impl History {
             .await;
 
         for (index, recovery) in recoveries.iter().enumerate() {
-            if !recovery.can_fence || !self.cluster(recovery.old_cluster).has_majority() {
+            if !self.lineage.borrow().must_confirm(recovery) {
                 continue;
             }
 

@@ -124,9 +124,11 @@ impl History {
         let mut request = v1::FenceRequest::default();
 
         match random().index(12) {
-            0 | 1 => return None,
-            2 => request.dismiss = true,
-            3 | 4 => {
+            0 => return None,
+            // Later recoveries then inherit a fence that was never requested.
+            4..=7 if cluster == 1 => return None,
+            1 => request.dismiss = true,
+            2 | 3 => {
                 let recoveries = self.fence_status(node).await?.recoveries;
                 let index = random().index(recoveries.len());
 
