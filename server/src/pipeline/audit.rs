@@ -4,6 +4,7 @@
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
+use serde_json::{Map, Value};
 use tenure_backends::{LoginUser, external_call::ExternalCall};
 use tenure_core::{
     audit::CreatedRecords,
@@ -13,6 +14,7 @@ use tenure_core::{
     token::RequiredAccess,
 };
 use tenure_edge::listen::Applied;
+use tenure_proto::{Rpc, v1};
 use tokio::{sync::oneshot, time::Instant};
 use tonic::Status;
 
@@ -389,11 +391,33 @@ async fn revoke_created(state: &State, created: &CreatedRecords) -> Result<(), E
 /// Returns the request data as the client sent it, or else the message's fields as JSON.
 fn request_data<'a>(call: &'a dyn AnyCall, context: &'a Context) -> Option<Cow<'a, str>> {
     let sent = context.raw_parameters.as_ref().map(|sent| &*sent.0);
+    if let Some(data) = sent.and_then(|sent| add_lease_id(call, sent)) {
+        return Some(Cow::Owned(data));
+    }
+
     match call.data().or(sent) {
         Some([]) => None,
         Some(text) => std::str::from_utf8(text).ok().map(Cow::Borrowed),
         None => request_fields_json(call).map(Cow::Owned),
     }
+}
+
+/// Returns the body with the call's lease ID, if that came from the URL. The audited path omits it.
+fn add_lease_id(call: &dyn AnyCall, body: &[u8]) -> Option<String> {
+    let methods = [
+        v1::RenewLeaseRequest::METHOD,
+        v1::RevokeLeaseRequest::METHOD,
+    ];
+    if !methods.contains(&call.kind().method) {
+        return None;
+    }
+
+    let fields: Value = serde_json::from_str(&request_fields_json(call)?).ok()?;
+    let lease_id = fields.get("lease_id")?;
+
+    let mut data: Map<String, Value> = serde_json::from_slice(body).unwrap_or_default();
+    let sent_id = data.insert("lease_id".to_owned(), lease_id.clone());
+    (sent_id.as_ref() != Some(lease_id)).then(|| Value::from(data).to_string())
 }
 
 impl Error {

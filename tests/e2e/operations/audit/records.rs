@@ -236,3 +236,28 @@ fn devices_come_and_go_with_the_configuration() {
         .await?)
     });
 }
+
+#[test]
+fn a_lease_id_in_the_url_is_recorded_like_one_in_the_body() {
+    run(async |scenario| {
+        let cluster = start(scenario, options_with_file_device(1)?).await?;
+        let grant =
+            tenure_proto::v1::GrantLeaseRequest { path: "jobs".into(), ..Default::default() };
+        let id = cluster.root_at(0)?.grant_lease(grant).await?.lease_id;
+        let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
+
+        let in_body = format!(r#"{{"lease_id":"{id}"}}"#);
+        http.request("PUT", "sys/leases/renew", &in_body).await?;
+        http.request("PUT", &format!("sys/renew/{id}"), r#"{"increment":60}"#).await?;
+        http.request("PUT", &format!("sys/leases/revoke/{id}"), "").await?.must_be(204)?;
+
+        let records = read_records(&audit_log_path(&cluster, 0)?)?;
+        let responses = records.iter().filter(|record| record["type"] == "response");
+        let ids: Vec<_> =
+            responses.filter_map(|record| record["request"]["data"]["lease_id"].as_str()).collect();
+
+        ensure!(ids.len() == 3, "{ids:?}");
+        ensure!(ids.iter().all(|hashed| *hashed == ids[0]), "{ids:?}");
+        Ok(())
+    });
+}
