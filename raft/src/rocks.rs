@@ -182,8 +182,9 @@ pub(crate) fn flush_log_unless_behind(db: &DB) -> Result<(), rocksdb::Error> {
 
     let memtables = db.property_int_value(properties::NUM_IMMUTABLE_MEM_TABLE)?;
     let files = db.property_int_value(properties::num_files_at_level(0))?;
-    // The third unflushed memtable delays writes. Half of the files are reserved for full memtables.
-    if memtables >= Some(2) || files >= Some(LOG_SLOWDOWN_FILES as u64 / 2) {
+    // The third unflushed memtable delays writes, and an append can fill one at any time. Half of the
+    // files are reserved for full memtables.
+    if memtables >= Some(1) || files >= Some(LOG_SLOWDOWN_FILES as u64 / 2) {
         return Ok(());
     }
 

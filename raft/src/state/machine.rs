@@ -63,6 +63,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             for responder in responders.into_iter().flatten() {
                 responder.send(());
             }
+
+            // The stream is always ready, so a long backlog would otherwise occupy a Raft thread.
+            if entries.size_hint().0 > 0 {
+                tokio::task::yield_now().await;
+            }
         }
 
         Ok(())

@@ -90,7 +90,7 @@ pub const RAFT: KeyTable = KeyTable {
             ),
             || TRAILING_ENTRIES.to_string(),
             "Number of log entries to retain after a snapshot. Fewer are retained once the \
-             log exceeds 128 MiB.",
+             log exceeds 144 MiB.",
         ),
         key(
             "cache_size_bytes",
