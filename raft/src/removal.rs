@@ -3,11 +3,15 @@
 
 use std::{io, path::Path};
 
-use crate::files;
+use crate::{files, identity, limits::REMOVAL_CLUSTER_VERSION};
 
 const FILE: &str = "removed";
 
 pub(crate) fn store(data_dir: &Path) -> io::Result<()> {
+    // The node may have missed the raise, and earlier releases would ignore the file.
+    identity::require_cluster_version(data_dir, REMOVAL_CLUSTER_VERSION)
+        .map_err(io::Error::other)?;
+
     files::replace_file(&data_dir.join(FILE), &[])
 }
 

@@ -195,6 +195,7 @@ async fn shut_down(server: &Components, listeners: Vec<RunningListener>, mut tas
     while tasks.running.join_next().await.is_some() {}
 
     keys.close();
+    node.check_for_removal().await;
     node.shutdown().await;
     server.instance.audit.flush().await;
 }

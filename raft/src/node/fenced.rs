@@ -24,6 +24,7 @@ use crate::{
     limits::FENCE_CLUSTER_VERSION,
     peer_server::attached_fence,
     state::StateMachine,
+    types::NodeId,
 };
 
 const STORE_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -107,7 +108,7 @@ impl Node {
         let received = std::mem::take(&mut *self.shared.fence_inbox.unverified());
         for request in received {
             let notice = self.verify_request(core, &request, key);
-            if notice.is_ok_and(|notice| !self.has_seen_survivor(core, &notice)) {
+            if notice.is_ok_and(|notice| !self.has_seen_survivor(core, &request, &notice)) {
                 self.accept_fence(request.notice, key);
             }
         }
@@ -155,7 +156,7 @@ impl Node {
         };
         let notice = self.verify_request(core, &request, &key)?;
 
-        let survivor = self.shared.peers.member_by_key(&notice.survivor_key);
+        let survivor = self.find_survivor(core, &request, &notice);
         if self
             .sample_peers(core, survivor)
             .await
@@ -174,15 +175,33 @@ impl Node {
         }
 
         // One failed poll does not show that the member has left.
-        if !self.has_seen_survivor(core, &notice) {
+        if !self.has_seen_survivor(core, &request, &notice) {
             self.accept_fence(request.notice, &key);
         }
         Err(not_stored())
     }
 
-    /// Returns whether the recovered node has recently responded as a member of this cluster.
-    fn has_seen_survivor(&self, core: &Core, notice: &FenceNotice) -> bool {
-        let survivor = self.shared.peers.member_by_key(&notice.survivor_key);
+    /// Returns the member that is the recovered node, or that has joined under its name since. If it
+    /// still responds, the recovery used a copy or a discarded data directory.
+    fn find_survivor(
+        &self,
+        core: &Core,
+        request: &FenceRequest,
+        notice: &FenceNotice,
+    ) -> Option<NodeId> {
+        let stored = core.membership();
+        let namesake = stored
+            .membership()
+            .nodes()
+            .find(|(_, member)| member.name == request.survivor_name);
+
+        let same_key = self.shared.peers.member_by_key(&notice.survivor_key);
+        same_key.or(namesake.map(|(id, _)| *id))
+    }
+
+    /// Returns whether that member has recently responded.
+    fn has_seen_survivor(&self, core: &Core, request: &FenceRequest, notice: &FenceNotice) -> bool {
+        let survivor = self.find_survivor(core, request, notice);
         survivor.is_some_and(|id| self.recent_sample(core, id).is_some())
     }
 

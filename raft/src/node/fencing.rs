@@ -332,6 +332,7 @@ fn pending_requests(recoveries: &[Recovery]) -> Vec<(&wire::Node, FenceRequest)>
                 let request = FenceRequest {
                     notice: member.notice.clone(),
                     recoveries: history::from_recoveries(&recoveries[..=index]),
+                    survivor_name: recovery.survivor.clone().unwrap_or_default().name,
                 };
                 pending.push((node, request));
             }

@@ -9,15 +9,21 @@ use std::{
 
 use tenure_platform::blocking::spawn_blocking;
 use tenure_proto::internal::CommittedRemoval;
-use tokio::sync::OnceCell;
+use tokio::{sync::OnceCell, time::timeout};
 use tonic::Status;
 
 use super::{Core, Lifecycle, Node};
-use crate::{limits::REMOVAL_CLUSTER_VERSION, peer_server::committed_removal, removal};
+use crate::{
+    limits::REMOVAL_CLUSTER_VERSION,
+    peer_server::{committed_removal, reports_removal},
+    removal,
+};
 
 /// How long a leader must keep reporting this node's removal before the node accepts it. One report
 /// is not enough, because a node that has just joined may not be known yet.
 const CONFIRMED_AFTER: Duration = Duration::from_millis(1_500);
+/// The longest delay of a shutdown by an unresponsive leader or disk.
+const LAST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Tracks the leader's reports that this node is not a member.
 #[derive(Default)]
@@ -53,6 +59,10 @@ impl Node {
     /// On the leader, identifies the membership if it is committed and lacks this key.
     pub(super) fn describe_removal(&self, public_key: &[u8]) -> Option<CommittedRemoval> {
         let core = self.core()?;
+        if core.state.cluster_version() < REMOVAL_CLUSTER_VERSION {
+            return None;
+        }
+
         let stored = core.membership();
         let membership_index = stored.log_id().as_ref()?.index();
 
@@ -70,6 +80,21 @@ impl Node {
         })
     }
 
+    /// Polls the leader once more, in case this node is being stopped right after its removal.
+    pub async fn check_for_removal(&self) {
+        let Some(core) = self.core() else { return };
+        let leader = self.shared.leadership.borrow().leader;
+
+        let check = async {
+            if let [Err(rejection)] = self.sample_peers(core, leader).await.as_slice()
+                && reports_removal(rejection)
+            {
+                self.record_removal_reports(core, &[rejection]).await;
+            }
+        };
+        let _ = timeout(LAST_CHECK_TIMEOUT, check).await;
+    }
+
     /// Records the removal reports in one round of polls. There are none while this node is a member.
     pub(super) async fn record_removal_reports(&self, core: &Core, reports: &[&Status]) {
         let tracker = &self.shared.removal;
@@ -82,7 +107,6 @@ impl Node {
             .get_node(&core.identity.node_id)
             .is_some();
         if (has_joined || is_confirmed)
-            && core.state.cluster_version() >= REMOVAL_CLUSTER_VERSION
             && reports.iter().any(|report| self.is_permanent(core, report))
             && let Err(error) = tracker.store(&self.shared.config.data_dir).await
         {

@@ -30,6 +30,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long a survivor is reported after its last message. It must exceed a search and a pause.
 const SIGHTING_AGE_MAX: Duration = Duration::from_secs(6);
+/// How long a silent survivor is still called, without slowing down.
+const FORGET_AFTER: Duration = Duration::from_secs(3_600);
 /// The periodic search skips older recoveries. A cluster that is recovered later calls this one.
 const RECOVERY_AGE_MAX_MS: u64 = 30 * 24 * 3_600_000;
 
@@ -66,14 +68,14 @@ impl Sightings {
             recovery_id: other.recoveries.last().copied().unwrap_or(0),
             member_addresses: other.member_addresses,
         };
-        self.recent()
+        self.known()
             .insert(node.public_key, (Instant::now(), survivor));
     }
 
-    fn recent(&self) -> MutexGuard<'_, BTreeMap<Bytes, (Instant, OtherSurvivor)>> {
+    fn known(&self) -> MutexGuard<'_, BTreeMap<Bytes, (Instant, OtherSurvivor)>> {
         let mut sightings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
 
-        sightings.retain(|_, (at, _)| at.elapsed() <= SIGHTING_AGE_MAX);
+        sightings.retain(|_, (at, _)| at.elapsed() <= FORGET_AFTER);
         sightings
     }
 }
@@ -81,9 +83,10 @@ impl Sightings {
 impl Node {
     /// Returns the nodes of separately recovered clusters that were in contact in the last seconds.
     pub fn other_survivors(&self) -> Vec<OtherSurvivor> {
-        let sightings = self.shared.sightings.recent();
+        let sightings = self.shared.sightings.known();
         sightings
             .values()
+            .filter(|(at, _)| at.elapsed() <= SIGHTING_AGE_MAX)
             .map(|(_, survivor)| survivor.clone())
             .collect()
     }
@@ -100,7 +103,7 @@ impl Node {
                 quiet_since = Instant::now();
                 continue;
             }
-            if !self.other_survivors().is_empty() {
+            if !self.shared.sightings.known().is_empty() {
                 quiet_since = Instant::now();
             }
             if searched_at.elapsed() < PAUSE_MAX.min(quiet_since.elapsed() / PAUSE_DIVISOR) {
@@ -124,9 +127,9 @@ impl Node {
         for address in self.member_addresses() {
             addresses.remove(&address);
         }
-        for survivor in self.other_survivors() {
-            addresses.insert(survivor.peer_address);
-            addresses.extend(survivor.member_addresses);
+        for (_, survivor) in self.shared.sightings.known().values() {
+            addresses.insert(survivor.peer_address.clone());
+            addresses.extend(survivor.member_addresses.iter().cloned());
         }
 
         join_all(addresses.iter().map(|address| async move {
@@ -248,7 +251,7 @@ mod tests {
 
             sightings.compare(&history_of(&[1, 2]), history_of(other));
 
-            assert_eq!(sightings.recent().len(), expected, "{other:?}");
+            assert_eq!(sightings.known().len(), expected, "{other:?}");
         }
     }
 
@@ -263,7 +266,7 @@ mod tests {
 
         sightings.compare(&history_of(&[1]), other);
 
-        assert!(sightings.recent().is_empty());
+        assert!(sightings.known().is_empty());
     }
 
     #[test]

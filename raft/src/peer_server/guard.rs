@@ -37,7 +37,7 @@ const FENCE_HEADER: &str = "x-tenure-fence-bin";
 pub(crate) fn attached_fence(status: &Status) -> Option<FenceRequest> {
     Some(FenceRequest {
         notice: status.metadata().get_bin(FENCE_HEADER)?.to_bytes().ok()?,
-        recoveries: Vec::new(),
+        ..FenceRequest::default()
     })
 }
 

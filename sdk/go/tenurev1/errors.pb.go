@@ -187,7 +187,8 @@ const (
 	ErrorReason_ERROR_REASON_NON_VOTER ErrorReason = 221
 	// FAILED_PRECONDITION. A cluster that was recovered without this node has permanently stopped it.
 	ErrorReason_ERROR_REASON_FENCED ErrorReason = 222
-	// FAILED_PRECONDITION. The cluster has no record of a recovery, so there is nothing to fence.
+	// FAILED_PRECONDITION. There is nothing to fence: the cluster has no record of the recovery, or
+	// that recovery cannot fence.
 	ErrorReason_ERROR_REASON_NOT_RECOVERED ErrorReason = 223
 	// FAILED_PRECONDITION. No other node is eligible to become active.
 	ErrorReason_ERROR_REASON_NO_TARGET ErrorReason = 69

@@ -91,6 +91,11 @@ fn summary(status: &FenceStatus) -> String {
         );
     }
 
+    let mut states = status.recoveries.iter().map(|one| one.fence.as_str());
+    if states.all(|state| matches!(state, "confirmed" | "dismissed")) {
+        return "The fence is NOT confirmed: it was dismissed, so this cluster no longer waits for it.\n".to_owned();
+    }
+
     let advice: String = status.recoveries.iter().filter_map(advice).collect();
     format!(
         "The fence is NOT confirmed: an old cluster may still accept writes.\n{advice}Check again \
@@ -106,6 +111,10 @@ fn advice(recovery: &Recovery) -> Option<String> {
     match recovery.fence.as_str() {
         "not_requested" => Some(format!(
             "Recovery {id} has no fence. Unless this is a drill, run: tenure operator raft fence {id}\n"
+        )),
+        "requested" if recovery.old_members.iter().all(|member| member.fenced) => Some(format!(
+            "Every known member from before recovery {id} is fenced, but they are not a majority \
+             that counts. If there are no others, run: tenure operator raft fence -dismiss {id}\n"
         )),
         "disabled" => Some(format!(
             "Recovery {id} cannot fence. So that other recoveries can be confirmed, run: tenure \

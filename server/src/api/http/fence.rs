@@ -34,6 +34,15 @@ impl HttpCall for v1::FenceRequest {
     const FIELDS: &'static [Field] = &[DISMISS, RECOVERY_ID];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
+        // Ignoring either one would request a fence, which cannot be undone.
+        for (name, _) in input.query.undeclared(Self::FIELDS) {
+            if Self::FIELDS.iter().any(|field| field.name == name) {
+                return Err(Error::invalid_argument(format!(
+                    "{name}: send this field in the body, not in the query"
+                )));
+            }
+        }
+
         Ok(Self {
             dismiss: input.fields.flag(&DISMISS)?,
             recovery_id: input.fields.number(&RECOVERY_ID)?,

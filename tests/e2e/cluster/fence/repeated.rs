@@ -136,3 +136,45 @@ fn a_member_that_a_recovery_dropped_can_be_the_next_survivor() {
         recover(&mut cluster, REPLICA, "tenure operator raft fence").await
     });
 }
+
+#[test]
+#[ignore = "system: real time"]
+fn a_replica_that_stops_right_after_its_removal_remembers_it() {
+    run(async |scenario| {
+        let mut cluster = voter_and_replica(scenario).await?;
+        let name = cluster.node(REPLICA)?.name.clone();
+
+        cluster.root_at(VOTER)?.remove_peer(Peer::Name(name)).await?;
+        let process = cluster.node_mut(REPLICA)?.process()?;
+        process.terminate();
+        process.wait_exit(WAIT_TIMEOUT)?;
+
+        operator(&cluster, REPLICA, "raft recover -yes DATA", "REMOVED")
+    });
+}
+
+#[test]
+#[ignore = "system: real time"]
+fn the_old_directory_of_a_rejoined_member_cannot_fence() {
+    run(async |scenario| {
+        let mut cluster = voter_and_replica(scenario).await?;
+        let drill = cluster.add_node().await?;
+        cluster.node_mut(drill)?.kill();
+        cluster.node_mut(REPLICA)?.kill();
+        copy_directory(&cluster.node(REPLICA)?.data, &cluster.node(drill)?.data)?;
+
+        let name = cluster.node(REPLICA)?.name.clone();
+        cluster.root_at(VOTER)?.remove_peer(Peer::Name(name)).await?;
+        std::fs::remove_dir_all(&cluster.node(REPLICA)?.data)?;
+        cluster.restart(REPLICA).await?;
+        cluster.unseal(REPLICA).await?;
+
+        recover(&mut cluster, drill, "Success").await?;
+        let mut http = Http::connect(&cluster, drill, cluster.root().expose()).await?;
+        http.request("POST", "sys/storage/raft/fence?dismiss=true", "").await?.must_be(400)?;
+        http.request("POST", "sys/storage/raft/fence", "").await?.must_be(200)?;
+
+        wait_for_states(&cluster, drill, &["rejected"]).await?;
+        write(&cluster, VOTER).await
+    });
+}

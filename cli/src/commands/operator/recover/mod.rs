@@ -18,7 +18,7 @@ pub(crate) struct RecoverArgs {
     data_dir: PathBuf,
 
     /// Delete no expired leases or unknown database users until `tenure operator expiration
-    /// resume`. Always set for a non-voter or a fenced server
+    /// resume`. Always set for a non-voter, and for a fenced or removed server
     #[arg(long)]
     hold_expiration: bool,
 

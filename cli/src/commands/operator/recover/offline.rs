@@ -107,7 +107,7 @@ fn describe(survivor: &SurvivingNode) -> String {
 
     format!(
         "{}\nThis server will become the only member of its cluster, with its current data.\n\
-         {role_warnings}{COMMON_WARNINGS}{fenced_warning}{removed_warning}",
+         {fenced_warning}{removed_warning}{role_warnings}{COMMON_WARNINGS}",
         key_values(&facts)
     )
 }
@@ -119,6 +119,9 @@ fn next_steps(survivor: &SurvivingNode, hold_expiration: bool) -> String {
         survivor.name()
     );
 
+    if survivor.is_fenced() || survivor.is_removed() {
+        text += " Leave the other nodes alone if their cluster is still in use.";
+    }
     if let Some(id) = survivor.recovery_id() {
         text = format!("{text}\n\nRecovery ID: {id}");
 
