@@ -14,4 +14,7 @@ pub(crate) mod record;
 mod tests;
 
 pub(crate) use self::key::decode_unverified;
-pub use self::{key::FenceKey, record::{awaits_fence, can_fence, is_unresolved}};
+pub use self::{
+    key::FenceKey,
+    record::{awaits_fence, can_fence, is_unresolved},
+};
