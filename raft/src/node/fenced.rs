@@ -156,16 +156,13 @@ impl Node {
         };
         let notice = self.verify_request(core, &request, &key)?;
 
-        let survivor = self.find_survivor(core, &request, &notice);
-        if self
-            .sample_peers(core, survivor)
-            .await
-            .iter()
-            .any(Result::is_ok)
+        let ids = self.survivor_ids(core, &request, &notice);
+        if ids.contains(&core.identity.node_id)
+            || self.sample_peers(core, ids).await.iter().any(Result::is_ok)
         {
             tracing::error!(
-                "rejected a fence from a recovered copy of a running member; isolate that copy \
-                 from this cluster, its databases and its snapshot storage"
+                "rejected a fence from a recovered copy of a running member, or of its old data; \
+                 isolate that copy from this cluster, its databases and its snapshot storage"
             );
             return Ok(key.sign(&FenceReceipt {
                 notice: request.notice,
@@ -181,28 +178,29 @@ impl Node {
         Err(not_stored())
     }
 
-    /// Returns the member that is the recovered node, or that has joined under its name since. If it
-    /// still responds, the recovery used a copy or a discarded data directory.
-    fn find_survivor(
+    /// Returns the recovered node's ID in this cluster, and those of the members that have joined under
+    /// its name since. If one responds, the recovery used a copy or a discarded data directory.
+    fn survivor_ids(
         &self,
         core: &Core,
         request: &FenceRequest,
         notice: &FenceNotice,
-    ) -> Option<NodeId> {
+    ) -> Vec<NodeId> {
+        let same_key = self.shared.peers.member_by_key(&notice.survivor_key);
+
         let stored = core.membership();
-        let namesake = stored
+        let successors = stored
             .membership()
             .nodes()
-            .find(|(_, member)| member.name == request.survivor_name);
+            .filter(|(id, member)| member.name == request.survivor_name && Some(**id) > same_key);
 
-        let same_key = self.shared.peers.member_by_key(&notice.survivor_key);
-        same_key.or(namesake.map(|(id, _)| *id))
+        successors.map(|(id, _)| *id).chain(same_key).collect()
     }
 
-    /// Returns whether that member has recently responded.
+    /// Returns whether one of those members is this node, or has recently responded.
     fn has_seen_survivor(&self, core: &Core, request: &FenceRequest, notice: &FenceNotice) -> bool {
-        let survivor = self.find_survivor(core, request, notice);
-        survivor.is_some_and(|id| self.recent_sample(core, id).is_some())
+        let mut ids = self.survivor_ids(core, request, notice).into_iter();
+        ids.any(|id| id == core.identity.node_id || self.recent_sample(core, id).is_some())
     }
 
     fn is_named_in(&self, notice: &FenceNotice) -> bool {

@@ -123,9 +123,14 @@ impl Node {
     /// Calls the known survivors and the former addresses of the nodes in `recoveries`, for at most
     /// two seconds. [`Self::other_survivors`] has the result.
     pub async fn search_for_survivors(&self, recoveries: &[Recovery]) {
+        let Some(core) = self.core() else { return };
+
+        // A silent member may have been moved to another cluster.
         let mut addresses: BTreeSet<_> = recoveries.iter().flat_map(former_addresses).collect();
-        for address in self.member_addresses() {
-            addresses.remove(&address);
+        for (id, member) in core.membership().membership().nodes() {
+            if *id == core.identity.node_id || self.recent_sample(core, *id).is_some() {
+                addresses.remove(&member.peer_address);
+            }
         }
         for (_, survivor) in self.shared.sightings.known().values() {
             addresses.insert(survivor.peer_address.clone());

@@ -86,10 +86,11 @@ fn report(recoveries: &[Recovery], problems: &Problems) {
             "The fence is not confirmed yet. If they are destroyed, run `tenure \
              operator raft fence -dismiss {id}`."
         ),
-        FenceProgress::Rejected => {
-            "They rejected the fence, because this cluster is a copy of a member that still runs."
-                .to_owned()
-        }
+        FenceProgress::Rejected => format!(
+            "They rejected the fence, because a member with the recovered node's name still runs \
+             there. Unless this is a drill, stop that member and run `tenure operator raft fence \
+             {id}`."
+        ),
         _ => format!("Unless this is a drill, run `tenure operator raft fence {id}`."),
     };
 

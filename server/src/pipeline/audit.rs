@@ -2,9 +2,9 @@
 //! external call, or an action on this node such as sealing it. A request without side effects is
 //! recorded together with its response. No response is returned before it is recorded.
 
-use std::{borrow::Cow, sync::Arc, time::Duration};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc, time::Duration};
 
-use serde_json::{Map, Value};
+use serde_json::value::RawValue;
 use tenure_backends::{LoginUser, external_call::ExternalCall};
 use tenure_core::{
     audit::CreatedRecords,
@@ -412,12 +412,19 @@ fn add_lease_id(call: &dyn AnyCall, body: &[u8]) -> Option<String> {
         return None;
     }
 
-    let fields: Value = serde_json::from_str(&request_fields_json(call)?).ok()?;
-    let lease_id = fields.get("lease_id")?;
+    let mut data: BTreeMap<String, &RawValue> = serde_json::from_slice(body).unwrap_or_default();
+    if data
+        .get("lease_id")
+        .is_some_and(|id| !matches!(id.get(), "null" | r#""""#))
+    {
+        return None;
+    }
 
-    let mut data: Map<String, Value> = serde_json::from_slice(body).unwrap_or_default();
-    let sent_id = data.insert("lease_id".to_owned(), lease_id.clone());
-    (sent_id.as_ref() != Some(lease_id)).then(|| Value::from(data).to_string())
+    let fields = request_fields_json(call)?;
+    let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(&fields).ok()?;
+    data.insert("lease_id".to_owned(), fields.remove("lease_id")?);
+
+    serde_json::to_string(&data).ok()
 }
 
 impl Error {

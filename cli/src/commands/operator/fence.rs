@@ -116,6 +116,11 @@ fn advice(recovery: &Recovery) -> Option<String> {
             "Every known member from before recovery {id} is fenced, but they are not a majority \
              that counts. If there are no others, run: tenure operator raft fence -dismiss {id}\n"
         )),
+        "rejected" => Some(format!(
+            "The old cluster still has a running member named {}. Unless this is a drill, stop that \
+             member and run: tenure operator raft fence {id}\n",
+            recovery.survivor
+        )),
         "disabled" => Some(format!(
             "Recovery {id} cannot fence. So that other recoveries can be confirmed, run: tenure \
              operator raft fence -dismiss {id}\n"

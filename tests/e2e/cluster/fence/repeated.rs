@@ -153,21 +153,22 @@ fn a_replica_that_stops_right_after_its_removal_remembers_it() {
     });
 }
 
+/// A voter that rejoins as a replica leaves its old entry in the membership.
 #[test]
-#[ignore = "system: real time"]
+#[ignore = "system: elections"]
 fn the_old_directory_of_a_rejoined_member_cannot_fence() {
     run(async |scenario| {
-        let mut cluster = voter_and_replica(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
+        let rejoined = cluster.standby().await?;
         let drill = cluster.add_node().await?;
         cluster.node_mut(drill)?.kill();
-        cluster.node_mut(REPLICA)?.kill();
-        copy_directory(&cluster.node(REPLICA)?.data, &cluster.node(drill)?.data)?;
+        cluster.node_mut(rejoined)?.kill();
+        copy_directory(&cluster.node(rejoined)?.data, &cluster.node(drill)?.data)?;
 
-        let name = cluster.node(REPLICA)?.name.clone();
-        cluster.root_at(VOTER)?.remove_peer(Peer::Name(name)).await?;
-        std::fs::remove_dir_all(&cluster.node(REPLICA)?.data)?;
-        cluster.restart(REPLICA).await?;
-        cluster.unseal(REPLICA).await?;
+        std::fs::remove_dir_all(&cluster.node(rejoined)?.data)?;
+        cluster.options.storage = "retry_join_as_non_voter = true\n".to_owned();
+        cluster.restart(rejoined).await?;
+        cluster.unseal(rejoined).await?;
 
         recover(&mut cluster, drill, "Success").await?;
         let mut http = Http::connect(&cluster, drill, cluster.root().expose()).await?;
