@@ -98,10 +98,8 @@ impl Node {
             .collect();
 
         for response in self.sample_peers(core, silent).await {
-            if let Some(request) = response.as_ref().err().and_then(attached_fence)
-                && self.verify_request(core, &request, key).is_ok()
-            {
-                self.accept_fence(request.notice, key);
+            if let Some(request) = response.as_ref().err().and_then(attached_fence) {
+                self.accept_attached_fence(core, request, key);
             }
         }
 
@@ -125,8 +123,17 @@ impl Node {
             return self.shared.fence_inbox.save_until_unsealed(request);
         };
 
-        if self.verify_request(core, &request, &key).is_ok() {
-            self.accept_fence(request.notice, &key);
+        self.accept_attached_fence(core, request, &key);
+    }
+
+    fn accept_attached_fence(&self, core: &Core, request: FenceRequest, key: &FenceKey) {
+        let Ok(notice) = self.verify_request(core, &request, key) else {
+            return;
+        };
+
+        // If another member has taken over the survivor's name, only `receive_fence` can decide.
+        if self.survivor_ids(core, &request, &notice).len() <= 1 {
+            self.accept_fence(request.notice, key);
         }
     }
 
@@ -187,12 +194,14 @@ impl Node {
         notice: &FenceNotice,
     ) -> Vec<NodeId> {
         let same_key = self.shared.peers.member_by_key(&notice.survivor_key);
+        let listed = same_key.and_then(|id| self.shared.peers.member(id));
+        let name = listed.map_or_else(|| request.survivor_name.clone(), |member| member.name);
 
         let stored = core.membership();
         let successors = stored
             .membership()
             .nodes()
-            .filter(|(id, member)| member.name == request.survivor_name && Some(**id) > same_key);
+            .filter(|(id, member)| member.name == name && Some(**id) > same_key);
 
         successors.map(|(id, _)| *id).chain(same_key).collect()
     }
