@@ -7,7 +7,7 @@
 )]
 
 use std::{
-    num::NonZeroU32,
+    num::{NonZeroU32, NonZeroU64},
     sync::{Mutex, PoisonError},
 };
 
@@ -100,6 +100,8 @@ pub struct LoginAttempt {
     pub(crate) rules: Option<LockoutRules>,
     /// The stored failures from the name's last lockout.
     pub(crate) stored_failures: Failures,
+    /// The revision at which they were read.
+    pub(crate) revision: u64,
 }
 
 impl LoginAttempt {
@@ -115,20 +117,36 @@ impl LoginAttempt {
 struct FailureSlot {
     name: Option<NameHash>,
     exists: bool,
-    failures: Failures,
+    // A nested `Failures` would add eight bytes of padding to every slot.
+    count: u32,
+    last_failure_ms: u64,
     /// When both the lock and the count have expired.
     expires_at: UnixMillis,
+    /// The revision from which the committed lock replaces this count.
+    stored_at: Option<NonZeroU64>,
 }
 
 impl FailureSlot {
+    fn failures(&self) -> Failures {
+        Failures {
+            count: self.count,
+            last_failure_ms: self.last_failure_ms,
+        }
+    }
+
     fn matches(&self, attempt: &LoginAttempt) -> bool {
-        self.name == Some(attempt.hash) && self.exists == attempt.exists
+        self.applies_to(attempt) && self.exists == attempt.exists
+    }
+
+    fn applies_to(&self, attempt: &LoginAttempt) -> bool {
+        self.name == Some(attempt.hash)
+            && self.stored_at.is_none_or(|at| attempt.revision < at.get())
     }
 
     /// Returns the eviction priority. The slot with the lowest weight is evicted first.
     fn weight(&self, now: UnixMillis) -> u32 {
-        if now < self.expires_at {
-            self.failures.count
+        if now < self.expires_at && self.stored_at.is_none() {
+            self.count
         } else {
             0
         }
@@ -159,9 +177,9 @@ impl FailedLogins {
         let rules = attempt.rules?;
         self.with_set(attempt.hash, |set| {
             let slot = set.iter().find(|slot| slot.matches(attempt))?;
-            slot.failures
+            slot.failures()
                 .is_locked(&rules, now)
-                .then_some(slot.failures)
+                .then_some(slot.failures())
         })
     }
 
@@ -172,8 +190,8 @@ impl FailedLogins {
         };
         let count = self.with_set(attempt.hash, |set| {
             set.iter()
-                .filter(|slot| slot.name == Some(attempt.hash))
-                .map(|slot| slot.failures)
+                .filter(|slot| slot.applies_to(attempt))
+                .map(|slot| slot.failures())
                 .chain([attempt.stored_failures])
                 .map(|failures| failures.current_count(&rules, now))
                 .max()
@@ -196,10 +214,10 @@ impl FailedLogins {
                 return false;
             };
 
-            let slot_failures = if slot.matches(attempt) {
-                slot.failures
+            let (slot_failures, stored_at) = if slot.matches(attempt) {
+                (slot.failures(), slot.stored_at)
             } else {
-                Failures::default()
+                (Failures::default(), None)
             };
             let current_count = |failures: Failures| failures.current_count(&rules, now);
             let previous_count =
@@ -212,15 +230,27 @@ impl FailedLogins {
             *slot = FailureSlot {
                 name: Some(attempt.hash),
                 exists: attempt.exists,
-                failures,
+                count: failures.count,
+                last_failure_ms: failures.last_failure_ms,
                 expires_at: now.saturating_add(rules.lock_duration.max(rules.counter_reset)),
+                stored_at,
             };
             failures.is_locked(&rules, now) && !slot_failures.is_locked(&rules, now)
         })
     }
 
+    /// Records that the state at `revision` has the name's lock. The count then applies only to logins
+    /// that read an earlier state, which would otherwise see no lock at all.
+    pub fn mark_stored(&self, name: NameHash, revision: u64) {
+        self.with_set(name, |set| {
+            for slot in set.iter_mut().filter(|slot| slot.name == Some(name)) {
+                slot.stored_at = slot.stored_at.or(NonZeroU64::new(revision));
+            }
+        });
+    }
+
     /// Resets a name's count, including failures from before the user existed. Called after a
-    /// successful login, an unlock, or the commit of the lock.
+    /// successful login or an unlock.
     pub fn forget(&self, name: NameHash) {
         self.with_set(name, |set| {
             for slot in set.iter_mut().filter(|slot| slot.name == Some(name)) {
@@ -256,7 +286,28 @@ mod tests {
             hash: NameHash::from_slice(&bytes).unwrap(),
             rules: Some(RULES),
             stored_failures: Failures::default(),
+            revision: 0,
         }
+    }
+
+    #[test]
+    fn a_committed_lock_still_stops_a_login_that_read_an_earlier_state() {
+        let failed = FailedLogins::default();
+        let now = UnixMillis::new(1_000);
+        let earlier = login_attempt(MountId::issue(&mut TestRandom::new(1)), 1);
+        let later = LoginAttempt {
+            revision: 7,
+            ..earlier.clone()
+        };
+        for _ in 0..LOGIN_FAILURES_MAX {
+            failed.record_failure(&earlier, now);
+        }
+
+        failed.mark_stored(earlier.hash, 7);
+
+        assert!(failed.locking_failures(&earlier, now).is_some());
+        assert_eq!(failed.remaining_failures(&earlier, now), 0);
+        assert!(failed.locking_failures(&later, now).is_none());
     }
 
     #[test]

@@ -64,6 +64,7 @@ impl Request<'_> {
             hash: key.name,
             rules: LockoutRules::for_mount(self.mount),
             stored_failures: stored.unwrap_or_default(),
+            revision: context.view.revision(),
         };
 
         let failed_logins = &self.calls.login.failed_logins;

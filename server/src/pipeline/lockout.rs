@@ -60,7 +60,7 @@ async fn lock_user(
             name = attempt.display_name,
             "locked out after too many failed logins"
         );
-        failed_logins.forget(attempt.hash);
+        failed_logins.mark_stored(attempt.hash, state.node.view()?.revision());
     }
     Ok(())
 }
