@@ -1,6 +1,6 @@
 //! Builds a client from the connection flags and the environment: addresses, TLS and the token.
 
-use std::{fs, time::Duration};
+use std::{fs, io, path::Path, time::Duration};
 
 use clap::Args;
 use tenure_client::{Client, Secret};
@@ -8,11 +8,11 @@ use tenure_outbound::{api_transport::ApiTransport, https::HttpClient};
 use tenure_url::HttpUrl;
 use zeroize::Zeroizing;
 
-use crate::{console::Console, env::Env, failure::Failure, token_file};
+use crate::{console::Console, duration, env::Env, failure::Failure, token_file};
 
 /// The server address if neither a flag nor the environment sets one.
 pub(crate) const DEFAULT_ADDRESS: &str = "https://127.0.0.1:8200";
-/// The timeout of each request.
+/// The default timeout of each request.
 const DEADLINE: Duration = Duration::from_secs(60);
 /// How long a failed request is retried. Longer than a failover takes.
 const RETRY_WINDOW: Duration = Duration::from_secs(3);
@@ -28,10 +28,20 @@ pub(crate) struct ConnectionArgs {
     #[arg(long, value_name = "URL[,URL]")]
     pub(crate) address: Option<String>,
 
+    /// Address of an agent to use instead of -address. Environment: TENURE_AGENT_ADDR or
+    /// VAULT_AGENT_ADDR
+    #[arg(long, value_name = "URL")]
+    pub(crate) agent_address: Option<String>,
+
     /// PEM file of CA certificates to trust instead of the system's. Environment: TENURE_CACERT or
     /// VAULT_CACERT, or the PEM text itself in TENURE_CACERT_BYTES or VAULT_CACERT_BYTES
     #[arg(long, value_name = "FILE")]
     pub(crate) ca_cert: Option<String>,
+
+    /// Directory of PEM files to trust, unless -ca-cert or its variables are set. Environment:
+    /// TENURE_CAPATH or VAULT_CAPATH
+    #[arg(long, value_name = "DIR")]
+    pub(crate) ca_path: Option<String>,
 
     /// PEM file of the client certificate for mutual TLS. Environment: TENURE_CLIENT_CERT or
     /// VAULT_CLIENT_CERT
@@ -54,14 +64,33 @@ pub(crate) struct ConnectionArgs {
 pub(crate) struct TlsSettings {
     /// The path of the CA certificates. It takes precedence over `ca_pem`.
     pub(crate) ca_cert: Option<String>,
-    /// The CA certificates themselves.
+    /// The CA certificates themselves. They take precedence over `ca_path`.
     pub(crate) ca_pem: Option<String>,
+    /// A directory of CA certificates.
+    pub(crate) ca_path: Option<String>,
     pub(crate) client_cert: Option<String>,
     pub(crate) client_key: Option<String>,
     pub(crate) server_name: Option<String>,
 }
 
 impl TlsSettings {
+    /// Returns the CA certificates to trust as PEM text, or `None` for the system's.
+    fn ca_certificates(&self) -> Result<Option<Vec<u8>>, Failure> {
+        let (path, pem) = match (&self.ca_cert, &self.ca_pem, &self.ca_path) {
+            (Some(file), _, _) => (file, fs::read(file)),
+            (None, None, Some(directory)) => (directory, concatenate_files(Path::new(directory))),
+            (None, pem, _) => return Ok(pem.clone().map(String::into_bytes)),
+        };
+
+        match pem {
+            Ok(pem) if pem.trim_ascii().is_empty() => Err(Failure::local(format!(
+                "Error reading {path}: the CA file or directory is empty"
+            ))),
+            Ok(pem) => Ok(Some(pem)),
+            Err(error) => Err(Failure::local(format!("Error reading {path}: {error}"))),
+        }
+    }
+
     /// Returns a transport to the nodes at these comma-separated addresses. `name` describes the
     /// settings in errors.
     pub(crate) fn http_transport(
@@ -80,12 +109,7 @@ impl TlsSettings {
             path.as_ref().map(read).transpose()
         };
 
-        let ca = read(&self.ca_cert)?;
-        let ca = match &ca {
-            Some(pem) if pem.is_empty() => return Err(invalid("the CA file is empty")),
-            Some(pem) => pem.as_slice(),
-            None => self.ca_pem.as_deref().unwrap_or_default().as_bytes(),
-        };
+        let ca = self.ca_certificates()?.unwrap_or_default();
 
         let certificate = read(&self.client_cert)?;
         let key = read(&self.client_key)?;
@@ -103,7 +127,7 @@ impl TlsSettings {
         for address in addresses.split(',') {
             let url = HttpUrl::parse(address.trim())
                 .map_err(|problem| invalid(&format!("address: {problem}")))?;
-            let client = HttpClient::with_pem(&url, ca, identity, self.server_name.clone());
+            let client = HttpClient::with_pem(&url, &ca, identity, self.server_name.clone());
             nodes.push((url.base(), client.map_err(|problem| invalid(&problem))?));
         }
 
@@ -111,7 +135,38 @@ impl TlsSettings {
     }
 }
 
+/// Returns the content of all files under `directory`. Links to directories are not followed.
+fn concatenate_files(directory: &Path) -> io::Result<Vec<u8>> {
+    let mut content = Vec::new();
+
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let path = entry.path();
+        if entry.file_type()?.is_dir() {
+            content.extend(concatenate_files(&path)?);
+        } else if path.is_file() {
+            content.extend(fs::read(&path)?);
+            content.push(b'\n');
+        }
+    }
+
+    Ok(content)
+}
+
+/// Returns the timeout of each request. As in Vault, 0 selects the default.
+fn deadline(env: &Env) -> Result<Duration, Failure> {
+    let timeout = env.parsed("CLIENT_TIMEOUT", duration::parse)?;
+    Ok(timeout
+        .filter(|timeout| !timeout.is_zero())
+        .unwrap_or(DEADLINE))
+}
+
 impl ConnectionArgs {
+    /// Returns the addresses that the flags select, if any.
+    pub(crate) fn address_from_flags(&self) -> Option<String> {
+        self.agent_address.clone().or_else(|| self.address.clone())
+    }
+
     /// Returns a client that sends the token from the environment or the token file, if there is
     /// one.
     pub(crate) fn client(&self, env: &Env, console: &mut Console) -> Result<Client, Failure> {
@@ -129,6 +184,7 @@ impl ConnectionArgs {
         TlsSettings {
             ca_cert: setting(&self.ca_cert, "CACERT"),
             ca_pem: env.setting("CACERT_BYTES"),
+            ca_path: setting(&self.ca_path, "CAPATH"),
             client_cert: setting(&self.client_cert, "CLIENT_CERT"),
             client_key: setting(&self.client_key, "CLIENT_KEY"),
             server_name: setting(&self.tls_server_name, "TLS_SERVER_NAME"),
@@ -141,8 +197,7 @@ impl ConnectionArgs {
         env.require_root_namespace(&["TENURE_NAMESPACE", "BAO_NAMESPACE", "VAULT_NAMESPACE"])?;
 
         Ok(self
-            .address
-            .clone()
+            .address_from_flags()
             .or_else(|| env.setting("AGENT_ADDR"))
             .or_else(|| env.setting("ADDR"))
             .unwrap_or_else(|| DEFAULT_ADDRESS.to_owned()))
@@ -152,17 +207,14 @@ impl ConnectionArgs {
         let addresses = self.addresses(env)?;
         let mut builder = Client::builder()
             .addresses(addresses.split(',').map(str::trim))
-            .deadline(DEADLINE)
+            .deadline(deadline(env)?)
             .retry_window(RETRY_WINDOW)
             .record_request_ids();
 
         let read_error =
             |path: &str, error| Failure::local(format!("Error reading {path}: {error}"));
         let tls = self.tls(env);
-        if let Some(path) = tls.ca_cert {
-            let pem = fs::read(&path).map_err(|error| read_error(&path, error))?;
-            builder = builder.ca_pem(pem);
-        } else if let Some(pem) = tls.ca_pem {
+        if let Some(pem) = tls.ca_certificates()? {
             builder = builder.ca_pem(pem);
         }
 

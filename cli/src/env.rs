@@ -52,6 +52,18 @@ impl Env {
             .find_map(|prefix| self.get(&format!("{prefix}{name}")))
     }
 
+    /// Like [`Self::setting`], and parses the value.
+    pub(crate) fn parsed<T>(
+        &self,
+        name: &str,
+        parse: fn(&str) -> Result<T, String>,
+    ) -> Result<Option<T>, Failure> {
+        let value = self.setting(name).as_deref().map(parse).transpose();
+        value.map_err(|problem| {
+            Failure::local(format!("Error in TENURE_{name} or VAULT_{name}: {problem}"))
+        })
+    }
+
     /// Fails if the first of these variables that is set names a namespace other than the root.
     pub(crate) fn require_root_namespace(&self, variables: &[&str]) -> Result<(), Failure> {
         let first = variables

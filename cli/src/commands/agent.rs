@@ -71,7 +71,7 @@ pub(super) fn run(args: AgentArgs) -> Result<u8, Failure> {
 /// Returns the agent's options for the connection flags.
 pub(super) fn connection_options(connection: ConnectionArgs) -> tenure_agent::Options {
     tenure_agent::Options {
-        address: connection.address,
+        address: connection.address_from_flags(),
         ca_cert: connection.ca_cert.map(PathBuf::from),
         client_cert: connection.client_cert.map(PathBuf::from),
         client_key: connection.client_key.map(PathBuf::from),

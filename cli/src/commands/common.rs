@@ -34,13 +34,9 @@ pub(crate) struct CommonArgs {
 impl CommonArgs {
     /// Returns the wrapping TTL, if response wrapping was requested.
     pub(super) fn wrap_ttl(&self, env: &Env) -> Result<Option<Duration>, Failure> {
-        let ttl = match (self.wrap_ttl, env.setting("WRAP_TTL")) {
-            (None, Some(text)) => Some(duration::parse(&text).map_err(|error| {
-                Failure::local(format!(
-                    "Error in TENURE_WRAP_TTL or VAULT_WRAP_TTL: {error}"
-                ))
-            })?),
-            (ttl, _) => ttl,
+        let ttl = match self.wrap_ttl {
+            None => env.parsed("WRAP_TTL", duration::parse)?,
+            ttl => ttl,
         };
         Ok(ttl.filter(|ttl| !ttl.is_zero()))
     }

@@ -72,11 +72,12 @@ fn tls_options(tls: &TlsSettings) -> Result<String, Failure> {
              -ca-cert",
         ));
     }
-    let files = [
-        ("--cacert", &tls.ca_cert),
-        ("--cert", &tls.client_cert),
-        ("--key", &tls.client_key),
-    ];
+
+    let ca = match tls.ca_cert {
+        Some(_) => ("--cacert", &tls.ca_cert),
+        None => ("--capath", &tls.ca_path),
+    };
+    let files = [ca, ("--cert", &tls.client_cert), ("--key", &tls.client_key)];
     let options = files
         .iter()
         .filter_map(|(option, file)| Some(format!(" {option} {}", quote(file.as_ref()?))));
@@ -130,6 +131,7 @@ mod tests {
         let mut tls = TlsSettings {
             ca_cert: Some("ca.pem".into()),
             ca_pem: Some("unused".into()),
+            ca_path: Some("unused".into()),
             client_cert: Some("c.pem".into()),
             client_key: Some("k.pem".into()),
             server_name: Some("tenure".into()),

@@ -88,8 +88,7 @@ pub(super) async fn connect(
     let source = transport("The source", &address, &tls, &token, namespace)?;
 
     let address = connection
-        .address
-        .clone()
+        .address_from_flags()
         .or_else(|| target_env.setting("ADDR"));
     let address = address.as_deref().unwrap_or(DEFAULT_ADDRESS);
     let token = token_file::find_in(&target_env, &[TENURE_TOKEN_FILE], context.console)?;
@@ -102,11 +101,11 @@ pub(super) async fn connect(
 impl SourceArgs {
     fn tls(&self, env: &Env) -> TlsSettings {
         let connection = ConnectionArgs {
-            address: None,
             ca_cert: self.source_ca_cert.clone(),
             client_cert: self.source_client_cert.clone(),
             client_key: self.source_client_key.clone(),
             tls_server_name: self.source_tls_server_name.clone(),
+            ..ConnectionArgs::default()
         };
         connection.tls(env)
     }
