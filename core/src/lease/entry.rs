@@ -7,7 +7,9 @@ use super::LeaseError;
 use crate::{
     barrier::{NameChain, TokenHash},
     state::{Event, EventKind, EventSubject, Leases, PrefixTombstones, Row},
-    token::{CallerToken, Context, Permit, TokenEntry, batch_token_valid_until, find_by_hash},
+    token::{
+        Action, CallerToken, Context, Permit, TokenEntry, batch_token_valid_until, find_by_hash,
+    },
     types::{Accessor, DisplayName, LeaseId, RoleName, UnixMillis},
 };
 
@@ -46,7 +48,10 @@ impl ValidLease {
 
 /// Returns a valid lease that the caller may manage: its own, or with `sudo` any. Unknown and
 /// terminated leases, and those of other tokens, all produce the same error.
-pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<ValidLease, LeaseError> {
+pub(super) fn resolve<A: Action>(
+    permit: &Permit<'_, A>,
+    id: &LeaseId,
+) -> Result<ValidLease, LeaseError> {
     let context = permit.context;
     let caller = permit.caller.entry();
     let key = context.view.barrier().name_chain(id.segments());

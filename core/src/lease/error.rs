@@ -1,10 +1,10 @@
-//! Errors of lease operations. Messages never contain a path, an ID or a payload.
+//! Errors of lease operations. Messages never contain a lease's path, ID or payload.
 
 use crate::{
     barrier::BarrierError,
     quota::LeaseCountError,
     state::ReadError,
-    token::{ErrorKind, Permit, TokenError},
+    token::{Action, ErrorKind, Permit, TokenError},
     types::limits::LEASES_REVOKED_AT_ONCE_MAX,
 };
 
@@ -15,9 +15,13 @@ pub enum LeaseError {
     /// indistinguishable.
     #[error("no such lease")]
     NotFound,
-    /// Like `NotFound`, for a caller that may manage only its own leases.
-    #[error("no such lease for this token; leases of other tokens require sudo")]
-    NotFoundAmongOwn,
+    /// Like `NotFound`, for a caller that may manage only its own leases. It describes the rule
+    /// that lacks `sudo`, if the caller may read that rule.
+    #[error(
+        "no such lease for this token; leases of other tokens require sudo{}",
+        in_parentheses(.0.as_deref())
+    )]
+    NotFoundAmongOwn(Option<String>),
     /// A request field is invalid.
     #[error("{field}: {problem}")]
     InvalidArgument {
@@ -32,6 +36,10 @@ pub enum LeaseError {
     /// The caller's token is invalid or lacks permission.
     #[error(transparent)]
     Token(#[from] TokenError),
+}
+
+fn in_parentheses(text: Option<&str>) -> String {
+    text.map(|text| format!(" ({text})")).unwrap_or_default()
 }
 
 /// A condition that prevents a lease operation.
@@ -56,11 +64,11 @@ pub enum LeasePrecondition {
 
 impl LeaseError {
     /// Returns the error for a lease that does not exist or that the caller does not own.
-    pub(super) fn not_found<A>(permit: &Permit<'_, A>) -> Self {
+    pub(super) fn not_found<A: Action>(permit: &Permit<'_, A>) -> Self {
         if permit.has_sudo() {
             Self::NotFound
         } else {
-            Self::NotFoundAmongOwn
+            Self::NotFoundAmongOwn(permit.visible_rule())
         }
     }
 
@@ -74,7 +82,7 @@ impl LeaseError {
     /// Returns the error's category.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::NotFound | Self::NotFoundAmongOwn => ErrorKind::NotFound,
+            Self::NotFound | Self::NotFoundAmongOwn(_) => ErrorKind::NotFound,
             Self::InvalidArgument { .. } => ErrorKind::InvalidArgument,
             Self::FailedPrecondition(_) => ErrorKind::FailedPrecondition,
             Self::Token(error) => error.kind(),
@@ -84,7 +92,7 @@ impl LeaseError {
     /// Returns a stable, machine-readable error code.
     pub fn reason(&self) -> &'static str {
         match self {
-            Self::NotFound | Self::NotFoundAmongOwn => "LEASE_NOT_FOUND",
+            Self::NotFound | Self::NotFoundAmongOwn(_) => "LEASE_NOT_FOUND",
             Self::InvalidArgument { .. } => "INVALID_ARGUMENT",
             Self::FailedPrecondition(condition) => match condition {
                 LeasePrecondition::NotRenewable => "LEASE_NOT_RENEWABLE",

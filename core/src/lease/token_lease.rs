@@ -8,15 +8,18 @@ use crate::{
     barrier::NameChain,
     state::{Row, TokenLeases, key_of, range_of, successor},
     token::{
-        Permit, TokenEntry, cached_token_spellings, find_by_hash, key_of_token_lease, lease_id_of,
-        normalize_source_path,
+        Action, Permit, TokenEntry, cached_token_spellings, find_by_hash, key_of_token_lease,
+        lease_id_of, normalize_source_path,
     },
     types::LeaseId,
 };
 
 /// Returns the valid token behind a lease ID, if the caller may manage it. Unknown and terminated
 /// tokens, and those the caller may not manage, all produce the same error.
-pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<TokenEntry, LeaseError> {
+pub(super) fn resolve<A: Action>(
+    permit: &Permit<'_, A>,
+    id: &LeaseId,
+) -> Result<TokenEntry, LeaseError> {
     let context = permit.context;
     let Some(row) = find_row(permit, id)? else {
         return Err(LeaseError::not_found(permit));

@@ -51,6 +51,18 @@ impl<'a, A> Permit<'a, A> {
     }
 }
 
+impl<A: Action> Permit<'_, A> {
+    /// Describes the rule that allowed the action, if the caller may read the rule's policies.
+    pub(crate) fn visible_rule(&self) -> Option<String> {
+        let acl = self.caller.entry.acl(self.context).ok()?;
+        let access = self.action.required_access();
+
+        Denial::new(self.context, &acl, &access, None, DenyReason::Sudo, false)
+            .ok()?
+            .visible_explanation()
+    }
+}
+
 /// Authorizes `caller` for an action. A caller that was identified on another view is validated
 /// again: it may have been revoked since, and the transaction must depend on its validity and its
 /// policies.

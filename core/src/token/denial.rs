@@ -92,6 +92,12 @@ impl Denial {
         TokenId::redact(&self.path, |_| "(a token)".to_owned())
     }
 
+    /// Returns the explanation for the caller, if the caller may see it.
+    pub(super) fn visible_explanation(&self) -> Option<String> {
+        self.shows_rule
+            .then(|| truncated(&self.explanation()).to_owned())
+    }
+
     /// Describes the deciding rule and, if relevant, the failed constraint.
     pub fn explanation(&self) -> String {
         match (self.reason, &self.parameter) {
@@ -110,8 +116,8 @@ impl fmt::Display for Denial {
         if self.reason == DenyReason::Sudo {
             f.write_str(" also requires sudo")?;
         }
-        if self.shows_rule {
-            write!(f, " ({})", truncated(&self.explanation()))?;
+        if let Some(explanation) = self.visible_explanation() {
+            write!(f, " ({explanation})")?;
         }
         match self.reason {
             DenyReason::Sudo => write!(f, "; {GENERATE_ROOT_HINT}"),

@@ -84,7 +84,7 @@ impl From<LeaseError> for Error {
         Self {
             // The HTTP API treats a missing lease as revoked, unless it may belong to another
             // token.
-            metadata: matches!(error, LeaseError::NotFoundAmongOwn)
+            metadata: matches!(error, LeaseError::NotFoundAmongOwn(_))
                 .then(|| (tenure_proto::ONLY_OWN_LEASES_SEARCHED, true.to_string())),
             ..from_core_error(error.kind(), error.reason(), &error)
         }

@@ -231,7 +231,7 @@ mod tests {
                 204,
             ),
             (
-                Error::from(LeaseError::NotFoundAmongOwn),
+                Error::from(LeaseError::NotFoundAmongOwn(None)),
                 "/v1/sys/leases/revoke",
                 403,
             ),
