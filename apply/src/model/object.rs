@@ -116,7 +116,11 @@ impl Object {
             return Err(format!("is a field, so write {name} = …"));
         }
 
-        let value = value::from_node(&item.node, field.kind)?;
+        let node = match field.kind {
+            FieldKind::Map | FieldKind::Object | FieldKind::Text => item.node.without_block_list(),
+            _ => &item.node,
+        };
+        let value = value::from_node(node, field.kind)?;
         if value.is_null() {
             return Ok(());
         }

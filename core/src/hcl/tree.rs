@@ -70,6 +70,17 @@ pub struct Node {
 }
 
 impl Node {
+    /// Returns the object in `[{…}]`, which is how JSON can express one block, or else the node.
+    pub fn without_block_list(&self) -> &Self {
+        if let NodeKind::List(elements, _) = &self.kind
+            && let [only] = elements.as_slice()
+            && matches!(only.node.kind, NodeKind::Object(..))
+        {
+            return &only.node;
+        }
+        self
+    }
+
     /// Returns whether the node is a heredoc, after which nothing may follow on the same line.
     pub(super) fn ends_line(&self) -> bool {
         matches!(&self.kind, NodeKind::Text(word) if word.raw.starts_with("<<"))

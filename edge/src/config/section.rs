@@ -345,6 +345,7 @@ impl Section {
             let entry = unsupported.find(|(name, _)| name.eq_ignore_ascii_case(key));
 
             match entry.map(|(_, handling)| *handling) {
+                Some(_) if matches!(item.node.kind, NodeKind::Null) => {}
                 Some(UnsupportedKey::Ignored(reason)) => {
                     warnings.push(format!(
                         "{origin}: {}: ignored: {reason}",

@@ -1,10 +1,10 @@
 //! Finds a section's nested stanzas and their labels, in each form that HCL and JSON allow.
 
-use tenure_core::hcl::{Block, Element, Item, Node, NodeKind, Word};
+use tenure_core::hcl::{Block, Item, Node, NodeKind, Word};
 
 use super::Section;
 use crate::config::error::ConfigError;
-use crate::config::keys::KeyTable;
+use crate::config::keys::{KeyTable, ValueType};
 
 /// The placeholder table of a stanza before [`Section::with_table`] is called.
 const EMPTY_TABLE: KeyTable = KeyTable {
@@ -13,6 +13,8 @@ const EMPTY_TABLE: KeyTable = KeyTable {
     keys: &[],
     unsupported: &[],
 };
+
+const NOT_A_STANZA: &str = "must be a stanza: { … }";
 
 impl Section {
     /// Consumes all stanzas named `key`. Accepts `name "label" { }`, `name { }`, `name = { }`, and
@@ -25,6 +27,45 @@ impl Section {
         let found = self.take_stanzas(key, labelled, !labelled)?.into_iter();
         let lower = |(kind, section): (String, _)| (kind.to_lowercase(), section);
         Ok(found.map(lower).collect())
+    }
+
+    /// Consumes all stanzas that have a type and an optional name, as in `audit "file" "name" { }`.
+    /// In JSON the name is a nested key, so `table` must tell it from the stanza's own keys.
+    /// [`Self::label`] returns the name.
+    ///
+    /// # Errors
+    /// The value is not a stanza, or has no type.
+    pub fn stanzas_with_names(
+        &mut self,
+        key: &str,
+        table: &KeyTable,
+    ) -> Result<Vec<(String, Section)>, ConfigError> {
+        let mut stanzas = Vec::new();
+
+        for (kind, section) in self.stanzas(key, true)? {
+            let has_names = section.labels.is_empty()
+                && !section.items.is_empty()
+                && section.items.iter().all(|item| is_name(item, table));
+            if !has_names {
+                stanzas.push((kind, section));
+                continue;
+            }
+
+            for mut item in section.items {
+                item.labels.insert(0, item.key.clone());
+                let blocks = item.into_blocks(0).map_err(|error| {
+                    self.error_at(self.origin_at(Some(error.at)), key, NOT_A_STANZA)
+                })?;
+
+                for block in blocks {
+                    let (_, mut named) = self.section(key, false, block);
+                    named.name.clone_from(&section.name);
+                    stanzas.push((kind.clone(), named));
+                }
+            }
+        }
+
+        Ok(stanzas)
     }
 
     /// Consumes all labelled stanzas named `key`, preserving the label's case, as in `env_template
@@ -64,12 +105,7 @@ impl Section {
         self.mark_read(key);
 
         let mut stanzas = Vec::new();
-        let mut found = self.take_all(key);
-        if labelled {
-            found = found.into_iter().flat_map(split_typed_list).collect();
-        }
-
-        for mut item in found {
+        for mut item in self.take_all(key).into_iter().flat_map(split_list) {
             if labelled {
                 type_to_label(&mut item);
             }
@@ -79,7 +115,7 @@ impl Section {
             let problem = if labelled {
                 format!("requires a type, such as {key} \"…\" {{ … }}")
             } else {
-                "must be a stanza: { … }".to_owned()
+                NOT_A_STANZA.to_owned()
             };
             let origin = self.origin_at(Some(item.key.at));
             if labelled && unlabelled && empty {
@@ -156,40 +192,29 @@ impl Section {
     }
 }
 
-/// Splits a list such as `[{"type": "file", …}]` into one item per element, if every element has a
-/// `type`.
-fn split_typed_list(item: Item) -> Vec<Item> {
-    let has_type = |node: &Node| match &node.kind {
-        NodeKind::Object(items, _) => items.iter().any(is_type),
-        _ => false,
-    };
-
-    let NodeKind::List(elements, _) = &item.node.kind else {
-        return vec![item];
-    };
-    if !item.labels.is_empty() || !elements.iter().all(|element| has_type(&element.node)) {
-        return vec![item];
+/// Returns one item for each element of a list, so that each can have its own form. As for any other
+/// key, `null` means unset.
+fn split_list(item: Item) -> Vec<Item> {
+    match item.node.kind {
+        NodeKind::Null => Vec::new(),
+        NodeKind::List(elements, _) => elements
+            .into_iter()
+            .map(|element| Item {
+                key: Word {
+                    at: element.node.at,
+                    ..item.key.clone()
+                },
+                labels: item.labels.clone(),
+                node: element.node,
+                trivia: element.trivia,
+            })
+            .collect(),
+        _ => vec![item],
     }
-    let NodeKind::List(elements, _) = item.node.kind else {
-        return Vec::new();
-    };
-
-    let key = item.key;
-    let to_item = |element: Element| Item {
-        key: Word {
-            text: key.text.clone(),
-            raw: key.raw.clone(),
-            at: element.node.at,
-        },
-        labels: Vec::new(),
-        node: element.node,
-        trivia: element.trivia,
-    };
-    elements.into_iter().map(to_item).collect()
 }
 
 fn is_type(item: &Item) -> bool {
-    item.key.text == "type" && matches!(item.node.kind, NodeKind::Text(_))
+    item.key.text.eq_ignore_ascii_case("type") && matches!(item.node.kind, NodeKind::Text(_))
 }
 
 /// Rewrites `listener { type = "tcp" … }` as `listener "tcp" { … }`.
@@ -205,11 +230,32 @@ fn type_to_label(item: &mut Item) {
     }
 }
 
-/// Returns whether `node` is a non-empty object whose values are all objects.
+/// Returns whether `node` is a non-empty object whose values are all blocks.
 fn contains_only_blocks(node: &Node) -> bool {
     let NodeKind::Object(items, _) = &node.kind else {
         return false;
     };
-    let block = |item: &Item| matches!(item.node.kind, NodeKind::Object(..));
-    !items.is_empty() && items.iter().all(block)
+    !items.is_empty() && items.iter().all(|item| first_body(&item.node).is_some())
+}
+
+/// Returns the items of an object, or of the object that starts a list.
+fn first_body(node: &Node) -> Option<&[Item]> {
+    match &node.kind {
+        NodeKind::Object(items, _) => Some(items),
+        NodeKind::List(elements, _) => first_body(&elements.first()?.node),
+        _ => None,
+    }
+}
+
+/// Returns whether an item's key is a stanza's name, rather than one of the keys in `table`.
+fn is_name(item: &Item, table: &KeyTable) -> bool {
+    // A stanza can be named after one of its nested stanzas.
+    first_body(&item.node).is_some_and(|body| {
+        !is_nested_stanza(item, table) || body.iter().any(|inner| is_nested_stanza(inner, table))
+    })
+}
+
+fn is_nested_stanza(item: &Item, table: &KeyTable) -> bool {
+    let key = table.key(&item.key.text.to_lowercase());
+    key.is_some_and(|key| matches!(key.value_type, ValueType::Stanza))
 }
