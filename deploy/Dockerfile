@@ -29,9 +29,9 @@ COPY --from=build /image/tenure /usr/local/bin/tenure
 COPY --from=build --chown=65532:65532 /image/empty /home/nonroot
 COPY --from=build --chown=65532:65532 /image/empty /var/lib/tenure
 # HOME is explicit, because OpenShift assigns a user ID that is not in /etc/passwd.
+# SSL_CERT_FILE must stay unset: it would hide the CAs that are mounted in /etc/ssl/certs.
 ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
-    HOME=/home/nonroot \
-    SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt
+    HOME=/home/nonroot
 WORKDIR /home/nonroot
 # A numeric ID lets Kubernetes verify that the user is not root.
 USER 65532:65532

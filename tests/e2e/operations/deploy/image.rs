@@ -49,6 +49,10 @@ pub fn check(files: &Files, manifests: &Manifests, findings: &mut Findings) -> T
     check_build_context(files, findings)?;
     check_packages(files, &arguments_of(build_stage, "RUN"), findings)?;
 
+    findings.expect(!arguments_of(final_stage, "ENV").concat().contains("SSL_CERT_"), || {
+        "an SSL_CERT_ variable hides the CAs that are mounted in /etc/ssl/certs".to_owned()
+    });
+
     let user = arguments_of(final_stage, "USER").join(" ");
     let security = &manifests.template()["spec"]["securityContext"];
     let expected = format!("{}:{}", security["runAsUser"], security["runAsGroup"]);

@@ -74,6 +74,7 @@ pub const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (DISRUPTION_BUDGET, "able: 1", "able: 2", "maxUnavailable"),
     (DISRUPTION_BUDGET, "IfHealthyBudget", "AlwaysAllow", "unhealthyPodEvictionPolicy"),
     (DOCKERFILE, "USER 65532:65532", "USER nonroot", "not a non-zero numeric ID"),
+    (DOCKERFILE, "HOME=", "SSL_CERT_FILE=/ca.crt HOME=", "hides the CAs"),
     (DOCKERFILE, "EXPOSE 8200 ", "EXPOSE 8100 ", "EXPOSE"),
     (DOCKERFILE, "[\"/usr/local/bin/tenure\"]", "[\"/usr/bin/tenure\"]", "entry point"),
     (DOCKERFILE, "-config=", "-config=/", "CMD of the image"),
