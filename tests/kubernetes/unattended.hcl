@@ -4,7 +4,10 @@ auth "userpass" { type = "userpass" }
 
 policy "admin" {
   policy = <<-EOT
-    path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }
+    path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "sudo"] }
+    # The default policy has exact rules without sudo for these paths, which outrank "*".
+    path "sys/leases/lookup" { capabilities = ["list", "update", "sudo"] }
+    path "sys/leases/renew"  { capabilities = ["update", "sudo"] }
   EOT
 }
 
