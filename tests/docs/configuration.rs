@@ -17,6 +17,10 @@ file or a directory. A directory's `*.hcl` and `*.json` files are read in name o
 `-config` can be repeated. Listeners accumulate; for other settings, the last file wins. Environment
 variables override files.
 
+In JSON, a stanza's labels are nested keys, and each level can be an object or a list of objects:
+`{\"audit\": [{\"file\": {\"main\": {…}}}]}`. The type can also be a `type` field. A key or stanza that is
+`null` is unset.
+
 An address can use a template to select one of the machine's IP addresses: `{{ GetPrivateIP }}`,
 `{{ GetPublicIP }}`, `{{ GetInterfaceIP \"eth0\" }}`, or a pipeline such as
 `{{ GetPrivateInterfaces | include \"network\" \"10.0.0.0/8\" | sort \"size\" | attr \"address\" }}`.

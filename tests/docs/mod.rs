@@ -3,6 +3,7 @@
 
 mod configuration;
 mod examples;
+mod json_shapes;
 mod reasons;
 mod references;
 
