@@ -235,7 +235,7 @@ fn optional(section: &mut Section, key: &str, default: Json) -> Result<Expressio
 }
 
 fn expression(value: &Value) -> Result<Expression, String> {
-    Expression::from_json(to_json(value)?)
+    Expression::from_json(to_json(value.without_block_list())?)
 }
 
 /// Converts a value. Recursion is bounded by the parser's nesting limit.

@@ -374,7 +374,7 @@ pub(super) fn read(
     }
 
     draft.seal = seal::read(top.stanzas("seal", true)?, env, &mut draft.warnings)?;
-    for (kind, section) in top.stanzas("audit", true)? {
+    for (kind, section) in top.stanzas_with_names("audit", &keys::AUDIT)? {
         let device = audit::read(&kind, section, env, &mut draft.warnings)?;
         draft.audits.push(device);
     }
