@@ -1,115 +1,214 @@
-//! Accepts Vault's single-dash flags (`-ttl=10h`) by rewriting them to `--ttl=10h` before clap
-//! parses the arguments. The rewrite is purely syntactic.
-
-use std::ffi::{OsStr, OsString};
-
-/// Adds a second dash to single-dash long flags. Leaves `-` (standard input), short flags (`-h`,
-/// `-n=5`), negative numbers and everything after `--` unchanged.
-pub(crate) fn double_dashes<I: IntoIterator<Item = OsString>>(argv: I) -> Vec<OsString> {
-    let mut literal = false;
-    argv.into_iter()
-        .enumerate()
-        .map(|(index, word)| {
-            // The first argument is the program name.
-            literal |= index > 0 && word == "--";
-            if index == 0 || literal || !is_long_with_one_dash(&word) {
-                return word;
-            }
-            let mut doubled = OsString::from("-");
-            doubled.push(word);
-            doubled
-        })
-        .collect()
-}
-
-/// Inserts `--` before the first operand of a command that passes its operands to another program,
-/// so that [`double_dashes`] leaves that program's flags alone.
-pub(crate) fn separate_trailing(mut argv: Vec<OsString>, root: &clap::Command) -> Vec<OsString> {
-    let command = argv.get(1).and_then(|name| root.find_subcommand(name));
-    let has_trailing = |command: &&clap::Command| {
-        command
-            .get_arguments()
-            .any(|arg| arg.is_trailing_var_arg_set())
-    };
-    let Some(command) = command.filter(has_trailing) else {
-        return argv;
-    };
-
-    let mut index = 2;
-    while let Some(word) = argv.get(index).filter(|word| *word != "--") {
-        if !word.as_encoded_bytes().starts_with(b"-") {
-            argv.insert(index, "--".into());
-            break;
-        }
-
-        let name = word.to_str().map(|word| word.trim_start_matches('-'));
-        let takes_next = command.get_arguments().any(|arg| {
-            arg.get_long() == name
-                && arg.get_action().takes_values()
-                && !arg.is_require_equals_set()
-        });
-        index += 1 + usize::from(takes_next);
-    }
-
-    argv
-}
-
-fn is_long_with_one_dash(word: &OsStr) -> bool {
-    let [b'-', rest @ ..] = word.as_encoded_bytes() else {
-        return false;
-    };
-    let name = rest.split(|byte| *byte == b'=').next().unwrap_or_default();
-    match name {
-        [] | [_] => false,
-        [first, ..] => first.is_ascii_alphabetic(),
-    }
-}
+//! Rewrites Vault's flag syntax into clap's: one dash before a long flag (`-ttl=10h`), and a value
+//! on a boolean flag (`-force=true`). It also handles the flags and commands that only Vault has.
 
 #[cfg(test)]
-mod tests {
-    use super::*;
+mod tests;
+mod vault_only;
 
-    fn normalized(words: &[&str]) -> Vec<String> {
-        double_dashes(words.iter().map(OsString::from))
-            .into_iter()
-            .map(|word| word.into_string().unwrap())
-            .collect()
+use std::{
+    ffi::{OsStr, OsString},
+    os::unix::ffi::OsStrExt,
+};
+
+use clap::{Arg, ArgAction, Command};
+use tenure_edge::config::parse_bool;
+
+use crate::failure::Failure;
+
+/// A command line that clap can parse.
+#[derive(Debug, Default)]
+pub(crate) struct CommandLine {
+    pub(crate) words: Vec<OsString>,
+    /// The warnings about flags that were left out.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl CommandLine {
+    /// Rewrites `argv`, which starts with the program's name. Everything after `--`, and the
+    /// operands that a command passes to another program, stay unchanged.
+    pub(crate) fn new(
+        argv: impl IntoIterator<Item = OsString>,
+        root: &Command,
+    ) -> Result<Self, Failure> {
+        let mut rest = argv.into_iter().peekable();
+        let mut line = Self::default();
+        line.words.extend(rest.next());
+
+        let mut command = root;
+        let mut name = String::new();
+        while let Some(word) = rest.peek() {
+            let nested_name = format!("{name} {}", word.display()).trim_start().to_owned();
+            let Some(nested) = command.find_subcommand(word) else {
+                vault_only::check_command(&nested_name)?;
+                break;
+            };
+
+            (command, name) = (nested, nested_name);
+            line.words.extend(rest.next());
+        }
+
+        if command.has_subcommands() {
+            line.words.extend(rest.map(with_two_dashes));
+        } else {
+            line.push_arguments(command, &name, &mut rest)?;
+            line.words.extend(rest);
+        }
+
+        Ok(line)
     }
 
-    #[test]
-    fn long_flags_get_a_second_dash() {
-        assert_eq!(
-            normalized(&[
-                "tenure", "token", "create", "-ttl=10h", "--ttl", "10h", "-ttl", "10h"
-            ]),
-            [
-                "tenure",
-                "token",
-                "create",
-                "--ttl=10h",
-                "--ttl",
-                "10h",
-                "--ttl",
-                "10h"
-            ]
-        );
+    /// Rewrites the arguments of the command `name`, up to the last one that can be its flag.
+    fn push_arguments(
+        &mut self,
+        command: &Command,
+        name: &str,
+        rest: &mut impl Iterator<Item = OsString>,
+    ) -> Result<(), Failure> {
+        let has_trailing = command.get_arguments().any(Arg::is_trailing_var_arg_set);
+
+        while let Some(word) = rest.next() {
+            if word == "--" {
+                self.words.push(word);
+                break;
+            }
+            if has_trailing && !word.as_bytes().starts_with(b"-") {
+                self.words.extend(["--".into(), word]);
+                break;
+            }
+
+            let Some(flag) = Flag::parse(&word) else {
+                self.words.push(word);
+                continue;
+            };
+
+            if let Some(arg) = find_flag(command, flag.name) {
+                self.push_flag(arg, flag, rest)?;
+            } else if let Some(rule) = vault_only::find_rule(name, flag.name) {
+                let value = match flag.value {
+                    _ if !rule.takes_value(flag.name) => flag.is_true()?.then(|| "true".into()),
+                    Some(value) => Some(value.to_owned()),
+                    None => Some(flag.next_value(rest)?),
+                };
+                self.warnings
+                    .extend(rule.apply(flag.name, &value.unwrap_or_default())?);
+            } else {
+                self.words.push(with_two_dashes(word));
+            }
+        }
+
+        Ok(())
     }
 
-    #[test]
-    fn other_arguments_are_unchanged() {
-        let words = [
-            "tenure", "-h", "-n=5", "-n", "5", "-", "-5s", "@file", "--", "-ttl=1h", "-x",
-        ];
-        assert_eq!(normalized(&words), words);
-        assert_eq!(normalized(&["-tenure"]), ["-tenure"]);
-        assert!(normalized(&[]).is_empty());
+    fn push_flag(
+        &mut self,
+        arg: &Arg,
+        flag: Flag<'_>,
+        rest: &mut impl Iterator<Item = OsString>,
+    ) -> Result<(), Failure> {
+        let mut word = OsString::from(format!("--{}", arg.get_long().unwrap_or(flag.name)));
+
+        // A false flag is left out, so that it neither satisfies nor conflicts with another flag.
+        if matches!(arg.get_action(), ArgAction::SetTrue) {
+            self.words.retain(|earlier| *earlier != word);
+            self.words.extend(flag.is_true()?.then_some(word));
+            return Ok(());
+        }
+
+        let value = match flag.value {
+            _ if is_boolean(arg) => flag.value.map(canonical_boolean),
+            Some(value) => Some(value.to_owned()),
+            None if arg.is_allow_hyphen_values_set() => rest.next(),
+            None => Some(flag.next_value(rest)?),
+        };
+        if let Some(value) = value {
+            word.push("=");
+            word.push(value);
+        }
+
+        self.words.push(word);
+        Ok(())
+    }
+}
+
+/// An argument of the form `-name` or `-name=value`, with one dash or two.
+#[derive(Clone, Copy)]
+struct Flag<'a> {
+    name: &'a str,
+    value: Option<&'a OsStr>,
+}
+
+impl<'a> Flag<'a> {
+    fn parse(word: &'a OsStr) -> Option<Self> {
+        let text = word.as_bytes().strip_prefix(b"-")?;
+        let text = text.strip_prefix(b"-").unwrap_or(text);
+        if !text.first()?.is_ascii_alphabetic() {
+            return None;
+        }
+
+        let mut parts = text.splitn(2, |byte| *byte == b'=');
+        Some(Self {
+            name: str::from_utf8(parts.next()?).ok()?,
+            value: parts.next().map(OsStr::from_bytes),
+        })
     }
 
-    #[test]
-    fn values_with_dashes_and_equals_are_unchanged() {
-        assert_eq!(
-            normalized(&["t", "-metadata", "a=-b", "-metadata=k=v"]),
-            ["t", "--metadata", "a=-b", "--metadata=k=v"]
-        );
+    /// Returns the value of a boolean flag.
+    fn is_true(self) -> Result<bool, Failure> {
+        self.value
+            .map_or(Some(true), boolean)
+            .ok_or_else(|| Failure::local(format!("Error: -{} must be true or false", self.name)))
     }
+
+    /// Takes the flag's value from the next argument, which must not be another flag.
+    fn next_value(self, rest: &mut impl Iterator<Item = OsString>) -> Result<OsString, Failure> {
+        let value = rest
+            .next()
+            .filter(|word| word != "--" && Flag::parse(word).is_none());
+        value.ok_or_else(|| {
+            Failure::local(format!(
+                "Error: -{0} requires a value, as in -{0}=VALUE",
+                self.name
+            ))
+        })
+    }
+}
+
+fn find_flag<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
+    command.get_arguments().find(|arg| {
+        arg.get_long() == Some(name)
+            || arg
+                .get_short()
+                .is_some_and(|short| name.chars().eq([short]))
+            || arg.get_all_aliases().unwrap_or_default().contains(&name)
+    })
+}
+
+/// Returns whether the flag can be given without a value.
+fn is_boolean(arg: &Arg) -> bool {
+    !arg.get_action().takes_values()
+        || arg
+            .get_num_args()
+            .is_some_and(|count| count.min_values() == 0)
+}
+
+/// Parses a boolean as Go does. An empty value, as from an unset variable, is invalid.
+fn boolean(value: &OsStr) -> Option<bool> {
+    parse_bool(value.to_str().filter(|text| !text.is_empty())?).ok()
+}
+
+/// Spells a boolean as `true` or `false`, and returns any other value unchanged.
+fn canonical_boolean(value: &OsStr) -> OsString {
+    boolean(value).map_or_else(|| value.to_owned(), |value| value.to_string().into())
+}
+
+/// Adds a second dash to a long flag that has one.
+fn with_two_dashes(word: OsString) -> OsString {
+    let is_long = Flag::parse(&word).is_some_and(|flag| flag.name.len() > 1);
+    if !is_long || word.as_bytes().starts_with(b"--") {
+        return word;
+    }
+
+    let mut doubled = OsString::from("-");
+    doubled.push(word);
+    doubled
 }

@@ -56,7 +56,7 @@ mod tests {
     use crate::help::all_commands;
 
     /// Returns the arguments of each `tenure` command in an example, without redirections.
-    fn invocations(example: &str) -> Vec<Vec<OsString>> {
+    fn invocations(example: &str, root: &clap::Command) -> Vec<Vec<OsString>> {
         let lines = example.lines().filter(|line| !line.starts_with('#'));
         let commands = lines.flat_map(|line| line.split(" | "));
         let commands = commands.filter(|command| command.starts_with("tenure "));
@@ -68,7 +68,9 @@ mod tests {
             let words = command
                 .split(' ')
                 .take_while(|word| !matches!(*word, "<" | ">"));
-            crate::args::double_dashes(words.map(OsString::from))
+            crate::args::CommandLine::new(words.map(OsString::from), root)
+                .unwrap()
+                .words
         };
         commands.map(arguments).collect()
     }
@@ -99,12 +101,14 @@ mod tests {
 
     #[test]
     fn every_example_parses() {
+        let mut root = crate::definition();
+
         for example in all_examples() {
             assert!(example.starts_with("# "), "no description: {example}");
-            let invocations = invocations(example);
+            let invocations = invocations(example, &root);
             assert!(!invocations.is_empty(), "no command: {example}");
             for arguments in invocations {
-                if let Err(error) = crate::definition().try_get_matches_from(arguments) {
+                if let Err(error) = root.try_get_matches_from_mut(arguments) {
                     panic!("failed to parse the example {example}\n{error}");
                 }
             }

@@ -37,6 +37,14 @@ impl Failure {
         }
     }
 
+    /// Creates the failure for a command that does not exist.
+    pub(crate) fn unknown_command(message: String) -> Self {
+        Self {
+            message: Some(message),
+            ..Self::quiet(code::UNKNOWN_COMMAND)
+        }
+    }
+
     /// Creates the failure for a request that found nothing.
     pub(crate) fn not_found(message: impl Into<String>) -> Self {
         Self::rejected(message)
@@ -83,12 +91,10 @@ impl Failure {
         }
     }
 
-    /// Appends a troubleshooting hint for `error`, if there is one.
+    /// Appends the troubleshooting hints for `error`, if there are any.
     pub(crate) fn with_hint(self, error: &Error) -> Self {
-        match hint::for_error(error) {
-            Some(hint) => self.with_note(hint),
-            None => self,
-        }
+        let notes = [hint::for_outcome(error), hint::for_error(error)];
+        notes.into_iter().flatten().fold(self, Self::with_note)
     }
 
     /// Appends a paragraph to the message.

@@ -19,6 +19,7 @@ mod files;
 pub mod fuzz;
 mod help;
 mod hint;
+mod non_interactive;
 mod output;
 mod platform;
 mod progress;
@@ -62,7 +63,7 @@ struct Cli {
 /// Help text that applies to all commands.
 const CONVENTIONS: &str = "\
 Flags take one dash or two, and = or a space before the value: -ttl=10h, --ttl=10h, -ttl 10h and
---ttl 10h are equivalent.
+--ttl 10h are equivalent. A boolean flag takes a value only after =, as in -force=false.
 
 Other users of this machine can see command arguments. Passing a secret as an argument (a token,
 unseal key, join token or payload) prints a warning. Use - to read it from standard input (or a
@@ -80,29 +81,43 @@ Environment (the TENURE_ form takes precedence; an empty variable counts as unse
   TENURE_AGENT_ADDR, VAULT_AGENT_ADDR            Agent to use instead of the servers
   TENURE_TOKEN, VAULT_TOKEN                      Token to authenticate with
   TENURE_CACERT, VAULT_CACERT                    Same as -ca-cert
+  TENURE_CAPATH, VAULT_CAPATH                    Same as -ca-path
   TENURE_CLIENT_CERT, VAULT_CLIENT_CERT          Same as -client-cert
   TENURE_CLIENT_KEY, VAULT_CLIENT_KEY            Same as -client-key
   TENURE_TLS_SERVER_NAME, VAULT_TLS_SERVER_NAME  Same as -tls-server-name
+  TENURE_CLIENT_TIMEOUT, VAULT_CLIENT_TIMEOUT    Timeout of a request. Default: 60s
   TENURE_FORMAT, VAULT_FORMAT                    Same as -format
   TENURE_WRAP_TTL, VAULT_WRAP_TTL                Same as -wrap-ttl
   TENURE_MFA, VAULT_MFA                          Same as -mfa
   TENURE_NAMESPACE, VAULT_NAMESPACE              Must be root, if set. BAO_NAMESPACE counts too
 
 If neither token variable is set, the token is read from ~/.tenure-token, which `tenure login`
-writes, and then from ~/.vault-token.";
+writes, and then from ~/.vault-token. A token_helper in ~/.vault, or in the file that
+TENURE_CONFIG_PATH or VAULT_CONFIG_PATH names, replaces both files.";
 
 /// Runs the command line and returns the exit code.
 pub fn main<I: IntoIterator<Item = OsString>>(argv: I) -> u8 {
     let mut console = Console::new();
     let mut root = definition();
-    let argv = args::double_dashes(args::separate_trailing(argv.into_iter().collect(), &root));
+    let line = match args::CommandLine::new(argv, &root) {
+        Ok(line) => line,
+        Err(failure) => return report(&failure, &mut console),
+    };
+
     let parsed = root
-        .try_get_matches_from_mut(&argv)
+        .try_get_matches_from_mut(&line.words)
         .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
     let (cli, matches) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => return usage(&error, argv.len(), &mut console),
+        Err(error) => return usage(&error, line.words.len(), &mut console),
     };
+
+    if non_interactive::is_set(&matches) {
+        console.forbid_prompts();
+    }
+    for warning in &line.warnings {
+        console.error(warning);
+    }
 
     let env = Env::process();
     let result = match DryRun::from_matches(&root, &matches) {
@@ -111,8 +126,18 @@ pub fn main<I: IntoIterator<Item = OsString>>(argv: I) -> u8 {
     };
     match result {
         Ok(code) => code,
-        Err(failure) => report(&failure, &mut console),
+        Err(failure) => report(&explain_skip_verify(failure, &env), &mut console),
     }
+}
+
+/// Adds a note to a certificate error if the environment tries to disable verification.
+fn explain_skip_verify(failure: Failure, env: &Env) -> Failure {
+    let message = failure.message().unwrap_or_default();
+    if env.setting("SKIP_VERIFY").is_none() || !message.contains("invalid peer certificate") {
+        return failure;
+    }
+
+    failure.with_note("VAULT_SKIP_VERIFY is not supported: certificates are always verified.")
 }
 
 /// Prints a failure and returns its exit code.
@@ -178,5 +203,6 @@ pub fn definition() -> clap::Command {
 
 /// Like [`definition`], for documents that format the examples themselves.
 fn definition_without_examples() -> clap::Command {
-    help::map_leaves(Cli::command(), "tenure", &dry_run::add_flags)
+    let root = help::map_leaves(Cli::command(), "tenure", &non_interactive::add_flag);
+    help::map_leaves(root, "tenure", &dry_run::add_flags)
 }

@@ -12,11 +12,10 @@ mod settings;
 mod signals;
 mod tasks;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::LocalBoxFuture;
 use tenure_edge::{
-    config::Environment,
     process,
     telemetry::{Metrics, install_logs},
 };
@@ -32,7 +31,7 @@ pub use self::{
     error::RunError,
 };
 use crate::{
-    config::Config,
+    config::{Config, ConfigSources},
     limits,
     self_init::{Applier, FileApplier},
     state::State,
@@ -42,18 +41,18 @@ use crate::{
 const LEADERSHIP_TRANSFER_TIMEOUT: Duration =
     Duration::from_millis(limits::LEADERSHIP_TRANSFER_MS_MAX);
 
-/// Runs a server with these configuration files or directories until SIGTERM or SIGINT. `applier`
+/// Runs a server with this configuration until SIGTERM or SIGINT. `applier`
 /// applies the files of a `self_init` stanza.
 ///
 /// # Errors
 /// See [`RunError`].
-pub fn serve(paths: &[PathBuf], applier: Arc<dyn FileApplier>) -> Result<(), RunError> {
+pub fn serve(sources: ConfigSources, applier: Arc<dyn FileApplier>) -> Result<(), RunError> {
     // Only test builds have failpoints.
     let _failpoints = fail::has_failpoints().then(fail::FailScenario::setup);
-    let config = Config::load(paths, &Environment::from_process())?;
+    let config = sources.load()?;
     let temporary_data = config.storage.temporary.clone();
     with_runtimes(temporary_data, async |raft| {
-        run_as_process(config, paths.to_vec(), None, Some(applier), raft).await
+        run_as_process(config, sources, None, Some(applier), raft).await
     })
 }
 
@@ -66,10 +65,10 @@ pub fn dev(dev: Dev) -> Result<(), RunError> {
         what: "create the dev mode data directory",
         source,
     })?;
-    let config = config.dev_with(&dev.config)?;
+    let config = dev.config.load_dev(config)?;
     let temporary_data = config.storage.temporary.clone();
     with_runtimes(temporary_data, async |raft| {
-        run_as_process(config, Vec::new(), Some(dev), None, raft).await
+        run_as_process(config, ConfigSources::default(), Some(dev), None, raft).await
     })
 }
 
@@ -97,7 +96,7 @@ pub fn serve_until(
 /// Sets up logging and hardening, and runs the server until a stop signal.
 async fn run_as_process(
     mut config: Config,
-    paths: Vec<PathBuf>,
+    sources: ConfigSources,
     dev: Option<Dev>,
     applier: Applier,
     raft_runtime: Handle,
@@ -116,7 +115,7 @@ async fn run_as_process(
 
     let logs = Arc::new(logs);
     let control = Control::Signals {
-        paths,
+        sources,
         logs: Arc::clone(&logs),
     };
     let result = run_server(config, dev, applier, metrics, control, raft_runtime).await;

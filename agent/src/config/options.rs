@@ -14,11 +14,13 @@ pub struct Options {
     /// `-log-format`.
     pub log_format: Option<LogFormat>,
     /// `-exit-after-auth`.
-    pub exit_after_auth: bool,
+    pub exit_after_auth: Option<bool>,
     /// `-address`: comma-separated server URLs.
     pub address: Option<String>,
     /// `-ca-cert`.
     pub ca_cert: Option<PathBuf>,
+    /// `-ca-path`.
+    pub ca_path: Option<PathBuf>,
     /// `-client-cert`.
     pub client_cert: Option<PathBuf>,
     /// `-client-key`.

@@ -116,7 +116,7 @@ fn environment_and_flags_override_the_file() {
         config: vec![path],
         address: Some("http://c:3".to_owned()),
         log_level: Some(LogLevel::Warn),
-        exit_after_auth: true,
+        exit_after_auth: Some(true),
         ..Options::default()
     };
     let config = AgentConfig::load(&options, &env).unwrap();

@@ -49,8 +49,8 @@ pub(crate) struct AgentArgs {
     log_format: Option<LogFormat>,
 
     /// Exit after writing the token to every sink and rendering every template
-    #[arg(long)]
-    exit_after_auth: bool,
+    #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    exit_after_auth: Option<bool>,
 
     #[command(flatten)]
     connection: ConnectionArgs,
@@ -73,6 +73,7 @@ pub(super) fn connection_options(connection: ConnectionArgs) -> tenure_agent::Op
     tenure_agent::Options {
         address: connection.address_from_flags(),
         ca_cert: connection.ca_cert.map(PathBuf::from),
+        ca_path: connection.ca_path.map(PathBuf::from),
         client_cert: connection.client_cert.map(PathBuf::from),
         client_key: connection.client_key.map(PathBuf::from),
         tls_server_name: connection.tls_server_name,

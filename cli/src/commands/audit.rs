@@ -7,6 +7,7 @@ use tenure_client::proto::AuditDevice;
 
 use super::common::{CommonArgs, Context, trim_slashes};
 use crate::{
+    data_input,
     failure::{Failure, code},
     output::audit_report,
 };
@@ -120,19 +121,25 @@ async fn list(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> 
     Ok(code::OK)
 }
 
-/// Parses the `key=value` options of a device.
-pub(super) fn parse_options(arguments: &[String]) -> Result<BTreeMap<String, String>, Failure> {
-    let options = arguments.iter().map(|option| {
-        option
-            .split_once('=')
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .ok_or_else(|| Failure::local("Error: options must have the form key=value"))
-    });
-    options.collect()
+/// Parses the `key=value` options of a device, reading any files that they name.
+pub(super) async fn parse_options(
+    arguments: &[String],
+) -> Result<BTreeMap<String, String>, Failure> {
+    let fields = data_input::fields(arguments).await?;
+
+    fields
+        .into_iter()
+        .map(|(key, value)| match serde_json::from_str(value.get()) {
+            Ok(text) => Ok((key, text)),
+            Err(_) => Err(Failure::local(format!(
+                "Error: the option {key:?} must be a single string"
+            ))),
+        })
+        .collect()
 }
 
 async fn enable(args: EnableArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let options = parse_options(&args.options)?;
+    let options = parse_options(&args.options).await?;
     let path = trim_slashes(args.path.as_deref().unwrap_or(&args.kind));
     let device = AuditDevice {
         path: path.to_owned(),

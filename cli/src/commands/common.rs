@@ -1,6 +1,7 @@
 //! The flags, context and helpers that commands share, including the runtime and Ctrl-C handling.
 
 use std::{
+    collections::BTreeMap,
     future::Future,
     hash::{BuildHasher, Hasher, RandomState},
     time::Duration,
@@ -139,6 +140,29 @@ where
 pub(super) fn new_request_id() -> String {
     let random = || RandomState::new().build_hasher().finish();
     format!("cli-{:016x}{:016x}", random(), random())
+}
+
+/// Parses `key=value` entries, and rejects a key with two values. `name` describes them in errors.
+pub(super) fn parse_pairs<'a>(
+    name: &str,
+    entries: impl IntoIterator<Item = &'a String>,
+) -> Result<BTreeMap<String, String>, Failure> {
+    let mut pairs = BTreeMap::new();
+
+    for entry in entries {
+        let (key, value) = entry
+            .split_once('=')
+            .ok_or_else(|| Failure::local(format!("Error: {name} must have the form key=value")))?;
+
+        let earlier = pairs.insert(key.to_owned(), value.to_owned());
+        if earlier.is_some_and(|earlier| earlier != value) {
+            return Err(Failure::local(format!(
+                "Error: the key {key:?} has two values in {name}"
+            )));
+        }
+    }
+
+    Ok(pairs)
 }
 
 /// Strips leading and trailing slashes.

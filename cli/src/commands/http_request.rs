@@ -26,10 +26,7 @@ pub(super) async fn translate(
     Ok(match command {
         Command::Read(args) => {
             let fields = data_input::fields(&args.parameters).await?;
-            let query = fields.into_iter().map(|(name, value)| {
-                let text = serde_json::from_str(value.get());
-                (name, text.unwrap_or_else(|_| value.get().to_owned()))
-            });
+            let query = data_input::query(&fields);
             HttpRequest::read(args.path.trim_matches('/')).with_query(query)
         }
         Command::Write(args) => {
@@ -47,8 +44,8 @@ pub(super) async fn translate(
             HttpRequest::new(Operation::Delete, args.path.trim_start_matches('/'))
         }
         Command::Status(_) => HttpRequest::read("sys/seal-status"),
-        Command::Audit(command) => translate_audit(command)?,
-        Command::Policy(command) => translate_policy(command)?,
+        Command::Audit(command) => translate_audit(command).await?,
+        Command::Policy(command) => translate_policy(command).await?,
         Command::Auth(AuthCommand::Mounts(command)) => {
             mounts::http_request::translate(Kind::Auth, command)?
         }
@@ -61,7 +58,7 @@ pub(super) async fn translate(
     })
 }
 
-fn translate_audit(command: AuditCommand) -> Result<HttpRequest, Failure> {
+async fn translate_audit(command: AuditCommand) -> Result<HttpRequest, Failure> {
     let device = |path: &str| format!("sys/audit/{}", path.trim_matches('/'));
     Ok(match command {
         AuditCommand::List(_) => HttpRequest::read("sys/audit"),
@@ -70,7 +67,7 @@ fn translate_audit(command: AuditCommand) -> Result<HttpRequest, Failure> {
             json!({
                 "type": args.kind,
                 "description": args.description,
-                "options": audit::parse_options(&args.options)?,
+                "options": audit::parse_options(&args.options).await?,
             }),
         ),
         AuditCommand::Disable(args) => HttpRequest::new(Operation::Delete, device(&args.path)),
@@ -81,13 +78,13 @@ fn translate_audit(command: AuditCommand) -> Result<HttpRequest, Failure> {
     })
 }
 
-fn translate_policy(command: PolicyCommand) -> Result<HttpRequest, Failure> {
+async fn translate_policy(command: PolicyCommand) -> Result<HttpRequest, Failure> {
     let path = |name: &str| format!("sys/policies/acl/{}", name.to_lowercase());
     Ok(match command {
         PolicyCommand::Write(args) => HttpRequest::write(
             path(&args.name),
             json!({
-                "policy": policy::read_policy_file(&args.file)?,
+                "policy": policy::read_policy_file(&args.file).await?,
                 policy::ALLOW_SLASHES: args.allow_slashes_in_identity_templates.then_some(true),
                 policy::ALLOW_WILDCARDS: args.allow_wildcards_in_identity_templates.then_some(true),
             }),

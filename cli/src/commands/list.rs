@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use tenure_client::{Client, Error, proto::ListResponse};
+use tenure_edge::config::parse_bool;
 
 use super::common::{CommonArgs, Context};
 use crate::{
@@ -33,9 +34,10 @@ pub(crate) struct ListArgs {
     #[arg(value_name = "PATH")]
     pub(super) path: String,
 
-    /// Also print the details that the server returns for each key, such as an issuer's name
-    #[arg(long)]
-    detailed: bool,
+    /// Also print the details that the server returns for each key, such as an issuer's name.
+    /// Environment: TENURE_DETAILED or VAULT_DETAILED
+    #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    detailed: Option<bool>,
 
     #[command(flatten)]
     common: CommonArgs,
@@ -46,9 +48,17 @@ pub(crate) async fn run(
     args: ListArgs,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
+    let detailed = match args.detailed {
+        Some(detailed) => detailed,
+        None => context
+            .env
+            .parsed("DETAILED", parse_bool)?
+            .unwrap_or_default(),
+    };
+
     let client = context.client(&args.common)?;
     let path = args.path.trim_matches('/');
-    show(depth, args.detailed, &client, path, &args.common, context).await
+    show(depth, detailed, &client, path, &args.common, context).await
 }
 
 /// Lists `path` and prints the keys.

@@ -1,9 +1,6 @@
 //! `tenure policy`: manages ACL policies.
 
-use std::{
-    fs,
-    io::{self, Read},
-};
+use std::{fs, io};
 
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value};
@@ -12,13 +9,14 @@ use tenure_core::types::{limits::POLICY_TEXT_BYTES_MAX, text};
 
 use super::common::{CommonArgs, Context};
 use crate::{
+    console::input,
     failure::{Failure, code},
     files::{self, Target},
     output::{names_report, policy_report},
 };
 
 /// The maximum size of a policy file. Covers the server's limit, even for a base64-encoded policy.
-const POLICY_BYTES_MAX: u64 = 2 * POLICY_TEXT_BYTES_MAX as u64;
+const POLICY_BYTES_MAX: usize = 2 * POLICY_TEXT_BYTES_MAX;
 
 /// The API names of a policy's options for identity templates.
 pub(super) const ALLOW_SLASHES: &str = "allow_slashes_in_identity_templates";
@@ -92,14 +90,14 @@ pub(crate) async fn run(command: PolicyCommand, context: &mut Context<'_>) -> Re
         PolicyCommand::Read(args) => read(args, context).await,
         PolicyCommand::List(args) => list(args, context).await,
         PolicyCommand::Delete(args) => delete(args, context).await,
-        PolicyCommand::Fmt(args) => fmt(&args, context),
+        PolicyCommand::Fmt(args) => fmt(&args, context).await,
     }
 }
 
 async fn write(args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let request = WritePolicyRequest {
         name: args.name.clone(),
-        policy: read_policy_file(&args.file)?,
+        policy: read_policy_file(&args.file).await?,
         allow_slashes_in_identity_templates: args.allow_slashes_in_identity_templates,
         allow_wildcards_in_identity_templates: args.allow_wildcards_in_identity_templates,
     };
@@ -163,8 +161,8 @@ async fn delete(args: NameArgs, context: &mut Context<'_>) -> Result<u8, Failure
     Ok(code::OK)
 }
 
-fn fmt(args: &FmtArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let text = read_policy_file(&args.file)?;
+async fn fmt(args: &FmtArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
+    let text = read_policy_file(&args.file).await?;
     let formatted = tenure_core::policy::fmt(&text)
         .map_err(|error| Failure::local(format!("Error formatting policy: {error}")))?;
     let failed = |error| Failure::local(format!("Error writing {}: {error}", args.file));
@@ -184,25 +182,19 @@ fn fmt(args: &FmtArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     Ok(code::OK)
 }
 
-pub(super) fn read_policy_file(file: &str) -> Result<String, Failure> {
-    let mut bytes = Vec::new();
-    let read = match file {
-        "-" => io::stdin()
-            .lock()
-            .take(POLICY_BYTES_MAX + 1)
-            .read_to_end(&mut bytes),
-        path => fs::File::open(path).and_then(|file| {
-            let mut bounded = file.take(POLICY_BYTES_MAX + 1);
-            bounded.read_to_end(&mut bytes)
-        }),
+pub(super) async fn read_policy_file(file: &str) -> Result<String, Failure> {
+    let opened = match file {
+        "-" => input::stdin(),
+        path => fs::File::open(path),
     };
 
     let failed = |error: io::Error| Failure::local(format!("Error reading {file}: {error}"));
-    if read.map_err(failed)? as u64 > POLICY_BYTES_MAX {
+    let read = input::read_to_end(opened.map_err(failed)?, POLICY_BYTES_MAX).await;
+    let Some(bytes) = read.map_err(failed)? else {
         return Err(Failure::local(format!(
             "Error reading {file}: a policy must be at most {POLICY_TEXT_BYTES_MAX} bytes"
         )));
-    }
+    };
 
     let text = text::from_utf8(&bytes).map_err(|error| failed(io::Error::other(error)))?;
     Ok(text.to_owned())

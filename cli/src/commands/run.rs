@@ -6,7 +6,10 @@ use clap::Args;
 use tenure_agent::launch::{self, Launch, LaunchError, Login};
 use tenure_edge::config::LogLevel;
 
-use super::{agent, common::Context};
+use super::{
+    agent,
+    common::{Context, parse_pairs},
+};
 use crate::{
     connection::ConnectionArgs,
     duration,
@@ -85,6 +88,11 @@ pub(crate) struct RunArgs {
 /// Runs the program, and returns its exit code.
 pub(super) fn run(args: RunArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let implied = context.env.setting("ROLE_ID").map(|_| "approle".to_owned());
+    parse_pairs(
+        "-login",
+        args.login.iter().filter(|entry| entry.contains('=')),
+    )?;
+
     let login = match args.method.or(implied) {
         Some(kind) => Login::Method {
             kind,

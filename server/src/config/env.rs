@@ -13,6 +13,29 @@ use super::registration::object_name;
 use super::{SealStanza, defaults, seal, seal_variables};
 
 pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigError> {
+    apply_variables(VARIABLES.iter(), env, draft)?;
+
+    let kinds: Vec<_> = [&draft.seal.enabled, &draft.seal.disabled]
+        .into_iter()
+        .flatten()
+        .map(SealStanza::kind)
+        .collect();
+    seal_variables::warn_about_unused(&kinds, env, &mut draft.warnings);
+    Ok(())
+}
+
+pub(super) fn apply_log_variables(env: &Environment, draft: &mut Draft) -> Result<(), ConfigError> {
+    let variables = VARIABLES
+        .iter()
+        .filter(|variable| variable.name.starts_with("LOG_"));
+    apply_variables(variables, env, draft)
+}
+
+fn apply_variables(
+    variables: impl Iterator<Item = &'static Variable>,
+    env: &Environment,
+    draft: &mut Draft,
+) -> Result<(), ConfigError> {
     let parse_api_addr = |text: &str| ApiUrl::parse(&expand_address_templates(text)?);
     let parse_cluster_addr = |text: &str| {
         HostPort::parse(
@@ -22,7 +45,7 @@ pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigEr
     };
     let path = |text: &str| Ok(PathBuf::from(text));
 
-    for Variable { name, key } in VARIABLES {
+    for Variable { name, key } in variables {
         let Some((variable, text)) = env.get(name) else {
             continue;
         };
@@ -67,12 +90,6 @@ pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigEr
         })?;
     }
 
-    let kinds: Vec<_> = [&draft.seal.enabled, &draft.seal.disabled]
-        .into_iter()
-        .flatten()
-        .map(SealStanza::kind)
-        .collect();
-    seal_variables::warn_about_unused(&kinds, env, &mut draft.warnings);
     Ok(())
 }
 

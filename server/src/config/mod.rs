@@ -21,6 +21,7 @@ mod seal_variables;
 mod self_init;
 mod settings;
 mod snapshots;
+mod sources;
 mod storage;
 
 use std::net::SocketAddr;
@@ -52,6 +53,7 @@ pub use seal::{KeySource, SealStanza, SealStanzas, StaticSeal, TransitSeal};
 pub use self_init::{ClaimLocation, ConfigurationFiles, RecoveryRecipients, SelfInitConfig};
 pub use settings::{Config, TelemetryConfig};
 pub use snapshots::{S3Storage, SnapshotSchedule, SnapshotStorage};
+pub use sources::ConfigSources;
 pub use storage::{RaftTiming, ReadConfirmation, RetryJoin, StorageConfig, TemporaryData};
 
 impl Config {
@@ -68,20 +70,23 @@ impl Config {
     }
 
     /// Applies configuration files to a dev server's configuration. They can set TTLs, the cluster
-    /// name, `ui`, logging, telemetry, audit devices and snapshot schedules.
+    /// name, `ui`, logging, telemetry, audit devices and snapshot schedules. Only the log variables of
+    /// `env` apply, because the others may be meant for a real server.
     ///
     /// # Errors
     /// Fails if a file cannot be read, or sets something that dev mode controls.
-    pub fn dev_with(self, paths: &[PathBuf]) -> Result<Self, ConfigError> {
+    pub fn dev_with(self, paths: &[PathBuf], env: &Environment) -> Result<Self, ConfigError> {
         let mut draft = read::Draft::default();
         for file in source::expand_paths(paths)? {
             let (path, document) = source::read(&file)?;
             draft.merge(read::read(path, document, &Environment::default())?);
         }
+
+        env::apply_log_variables(env, &mut draft)?;
         draft.for_dev(self)
     }
 
-    /// Returns the configuration of `tenure server -dev`: no TLS, and a temporary data directory.
+    /// Returns the configuration of `tenure server -dev`, which has a temporary data directory.
     pub fn dev(options: &DevOptions) -> std::io::Result<Self> {
         let data = TemporaryData::new()?;
 
@@ -108,15 +113,23 @@ impl Config {
             listen
         };
 
-        let mut warnings = vec![
-            "dev mode: TLS is disabled, there is one key share, and all data is deleted on exit; \
+        let has_tls = options.tls != ListenerTls::Disabled;
+        let (no_tls, exposure) = if has_tls {
+            ("", "")
+        } else {
+            (
+                "TLS is disabled, ",
+                ", and anyone on the network path can read tokens and secrets",
+            )
+        };
+
+        let mut warnings = vec![format!(
+            "dev mode: {no_tls}there is one key share, and all data is deleted on exit; \
              do not use it in production"
-                .to_owned(),
-        ];
+        )];
         if !listen.ip().is_loopback() {
             warnings.push(format!(
-                "dev mode: {listen} accepts connections from other machines, and anyone on the \
-                 network path can read tokens and secrets"
+                "dev mode: {listen} accepts connections from other machines{exposure}"
             ));
         }
 
@@ -128,7 +141,7 @@ impl Config {
             listeners: vec![Listener {
                 edge: ListenerConfig {
                     address: ListenAddress::Tcp(listen),
-                    tls: ListenerTls::Disabled,
+                    tls: options.tls.clone(),
                     health_address: None,
                     limits: EdgeLimits::default(),
                     proxies: ProxyTrust::default(),
@@ -149,7 +162,7 @@ impl Config {
                 trailing_logs: TRAILING_ENTRIES,
                 cache_size_bytes: defaults::CACHE_SIZE_BYTES,
             },
-            api_addr: ApiUrl::new(false, host(advertised)?),
+            api_addr: ApiUrl::new(has_tls, host(advertised)?),
             cluster_addr: host(cluster_listen)?,
             cluster_listen,
             cluster_name: Some("tenure-dev".to_owned()),
@@ -170,12 +183,14 @@ impl Config {
 }
 
 /// The options of dev mode.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct DevOptions {
     /// The client listener's address. Defaults to loopback.
     pub address: SocketAddr,
     /// The peer port on loopback, or 0 for any free port.
     pub cluster_port: u16,
+    /// The client listener's TLS settings. Disabled by default.
+    pub tls: ListenerTls,
     /// The log settings.
     pub log: LogConfig,
 }
@@ -185,6 +200,7 @@ impl Default for DevOptions {
         Self {
             address: SocketAddr::from(([127, 0, 0, 1], API_PORT)),
             cluster_port: defaults::CLUSTER_PORT,
+            tls: ListenerTls::Disabled,
             log: LogConfig {
                 level: LogLevel::Info,
                 format: LogFormat::Standard,

@@ -586,7 +586,10 @@ fn dev_warns_about_other_addresses_and_keeps_its_peer_port_on_loopback() {
             address: address.parse().unwrap(),
             ..DevOptions::default()
         };
-        let config = Config::dev(&options).unwrap().dev_with(&[]).unwrap();
+        let config = Config::dev(&options)
+            .unwrap()
+            .dev_with(&[], &Environment::default())
+            .unwrap();
 
         assert_eq!(config.api_addr.to_string(), advertised);
         assert_eq!(config.warnings.concat().contains("other machines"), warns);

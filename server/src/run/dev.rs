@@ -1,9 +1,9 @@
 //! Sets up the development server so that it is ready to use. A regular server never runs this
 //! code.
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
-use tenure_core::types::{Secret, TokenId};
+use tenure_core::types::{Secret, TokenId, limits::TOKEN_ID_CUSTOM_BYTES_MIN};
 use tenure_edge::listen::Deadline;
 use tenure_proto::v1;
 use tokio::time::{Instant, sleep};
@@ -11,7 +11,7 @@ use tonic::Request;
 
 use super::RunError;
 use crate::{
-    config::{Config, DevOptions},
+    config::{Config, ConfigSources, DevOptions},
     error::Error,
     ha::MONITOR_INTERVAL,
     pipeline::{AnyCall, CallOptions, Pipeline},
@@ -21,12 +21,14 @@ use crate::{
 /// The timeout for mounting `secret/`.
 const DEV_MOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Options for a development server, which has no TLS and deletes its data on exit.
+/// Options for a development server, which deletes its data on exit.
 pub struct Dev {
     /// Where the server listens.
     pub options: DevOptions,
-    /// Additional configuration files.
-    pub config: Vec<PathBuf>,
+    /// Additional configuration files and flags.
+    pub config: ConfigSources,
+    /// Whether `secret/` is kv version 1 instead of version 2.
+    pub kv_v1: bool,
     /// The root token, or `None` to generate one.
     pub root_token: Option<String>,
     /// Called once the server is ready.
@@ -53,12 +55,7 @@ pub(super) async fn set_up(
     dev: Dev,
 ) -> Result<(), RunError> {
     let to_run_error = |error: Error| RunError::Dev(error.message);
-    let root = dev
-        .root_token
-        .as_deref()
-        .map(TokenId::custom)
-        .transpose()
-        .map_err(|error| RunError::Dev(format!("invalid root token: {error}")))?;
+    let root = dev.root_token.as_deref().map(root_token_id).transpose()?;
 
     let plan = InitPlan {
         shares: 1,
@@ -77,7 +74,7 @@ pub(super) async fn set_up(
         sleep(MONITOR_INTERVAL).await;
     }
 
-    let mount = mount_secret(&initialized.root_token)?;
+    let mount = mount_secret(&initialized.root_token, dev.kv_v1)?;
     pipeline
         .call(mount, CallOptions::default())
         .await
@@ -97,11 +94,22 @@ pub(super) async fn set_up(
     Ok(())
 }
 
+/// Parses the root token, which may be shorter than other custom token IDs.
+fn root_token_id(text: &str) -> Result<TokenId, RunError> {
+    let id = if text.len() < TOKEN_ID_CUSTOM_BYTES_MIN && !text.contains('.') {
+        TokenId::parse(text)
+    } else {
+        TokenId::custom(text)
+    };
+
+    id.map_err(|error| RunError::Dev(format!("invalid root token: {error}")))
+}
+
 /// Builds the request that mounts kv at `secret/`, as Vault's development server does.
-fn mount_secret(root: &Secret<String>) -> Result<Request<Box<dyn AnyCall>>, RunError> {
+fn mount_secret(root: &Secret<String>, kv_v1: bool) -> Result<Request<Box<dyn AnyCall>>, RunError> {
     let mount: Box<dyn AnyCall> = Box::new(v1::MountRequest {
         path: "secret".to_owned(),
-        r#type: "kv-v2".to_owned(),
+        r#type: if kv_v1 { "kv" } else { "kv-v2" }.to_owned(),
         description: "key/value secret storage".to_owned(),
         ..v1::MountRequest::default()
     });

@@ -2,13 +2,10 @@
 //! immediately, and changed settings that need a restart are logged. An invalid configuration
 //! changes nothing.
 
-use std::{path::PathBuf, sync::Arc};
+use std::sync::Arc;
 
 use tenure_core::token::TtlConfig;
-use tenure_edge::{
-    config::{Environment, ListenerTls},
-    telemetry::LogHandle,
-};
+use tenure_edge::{config::ListenerTls, telemetry::LogHandle};
 
 use super::{
     RunError,
@@ -17,14 +14,14 @@ use super::{
 };
 use crate::{
     audit::Audit,
-    config::{Config, matching_listeners, needs_restart},
+    config::{Config, ConfigSources, matching_listeners, needs_restart},
     state::State,
 };
 
 /// The parts of a running server that a reload updates.
 pub(super) struct Reloader {
-    /// The configuration paths. Empty in dev mode.
-    pub paths: Vec<PathBuf>,
+    /// The configuration paths and flags. Empty in dev mode.
+    pub sources: ConfigSources,
     /// The configuration currently in effect.
     pub config: Config,
     pub logs: Arc<LogHandle>,
@@ -36,7 +33,7 @@ pub(super) struct Reloader {
 impl Reloader {
     /// Reloads everything and logs the result.
     pub async fn run(&mut self) {
-        let read = if self.paths.is_empty() {
+        let read = if self.sources.paths.is_empty() {
             Ok(None)
         } else {
             self.read().await.map(Some)
@@ -72,9 +69,8 @@ impl Reloader {
     }
 
     async fn read(&self) -> Result<(Config, TtlConfig), RunError> {
-        let paths = self.paths.clone();
-        let loaded =
-            tokio::task::spawn_blocking(move || Config::load(&paths, &Environment::from_process()));
+        let sources = self.sources.clone();
+        let loaded = tokio::task::spawn_blocking(move || sources.load());
         let task_failed =
             |_| RunError::Build("the task that reads the configuration failed".to_owned());
         let config = loaded.await.map_err(task_failed)?;

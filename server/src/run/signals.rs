@@ -1,6 +1,6 @@
 //! The main wait loop, which handles signals and an unexpected stop of the store.
 
-use std::{path::PathBuf, sync::Arc};
+use std::sync::Arc;
 
 use tenure_edge::{
     signals::{Signal, Signals},
@@ -11,13 +11,16 @@ use tenure_raft::node::Node;
 use tokio_util::sync::CancellationToken;
 
 use super::{RunError, client_listener::RunningListener, reload::Reloader};
-use crate::{config::Config, instance::Instance};
+use crate::{
+    config::{Config, ConfigSources},
+    instance::Instance,
+};
 
 /// How a running server is stopped or reloaded.
 pub(super) enum Control {
-    /// By the process's signals. SIGHUP reads `paths` again.
+    /// By the process's signals. SIGHUP reads `sources` again.
     Signals {
-        paths: Vec<PathBuf>,
+        sources: ConfigSources,
         logs: Arc<LogHandle>,
     },
     /// By cancelling a token. There is no reload.
@@ -26,19 +29,19 @@ pub(super) enum Control {
 
 /// A [`Control`] whose signal handlers, if it has any, are installed.
 pub(super) enum Listening {
-    Signals(Signals, Vec<PathBuf>, Arc<LogHandle>),
+    Signals(Signals, ConfigSources, Arc<LogHandle>),
     Token(CancellationToken),
 }
 
 impl Control {
     pub(super) fn install_handlers(self) -> Result<Listening, RunError> {
         match self {
-            Self::Signals { paths, logs } => {
+            Self::Signals { sources, logs } => {
                 let signals = Signals::listen().map_err(|source| RunError::Io {
                     what: "install signal handlers",
                     source,
                 })?;
-                Ok(Listening::Signals(signals, paths, logs))
+                Ok(Listening::Signals(signals, sources, logs))
             }
             Self::Token(token) => Ok(Listening::Token(token)),
         }
@@ -56,9 +59,9 @@ impl Listening {
         let node = &instance.state.node;
 
         match self {
-            Self::Signals(signals, paths, logs) => {
+            Self::Signals(signals, sources, logs) => {
                 let mut reload = Reloader {
-                    paths,
+                    sources,
                     config,
                     logs,
                     state: instance.state.clone(),

@@ -35,6 +35,8 @@ pub(crate) struct Options {
     pub root_token: Option<String>,
     /// Whether to write the root token to the token file.
     pub store_token: bool,
+    /// Additional flags of each server.
+    pub node_flags: Vec<String>,
 }
 
 /// Runs the cluster until SIGINT, SIGTERM or SIGHUP, then stops the nodes and deletes their data.
@@ -54,7 +56,7 @@ pub(crate) fn run(options: &Options) -> Result<u8, Failure> {
             .tempdir()
             .map_err(|error| failed("create a temporary directory", error))?;
 
-        let mut nodes = node::start_all(directory.path(), options.address)?;
+        let mut nodes = node::start_all(directory.path(), options.address, &options.node_flags)?;
         let result = tokio::select! {
             failure = serve(&mut nodes, directory.path(), options) => Err(failure),
             _ = signals.next() => Ok(code::OK),

@@ -33,14 +33,18 @@ struct Addresses {
 }
 
 /// Starts the nodes, with their files in `directory`. The first one serves its API on `first`.
-pub(super) fn start_all(directory: &Path, first: SocketAddr) -> Result<Vec<Node>, Failure> {
+pub(super) fn start_all(
+    directory: &Path,
+    first: SocketAddr,
+    flags: &[String],
+) -> Result<Vec<Node>, Failure> {
     let members = choose_addresses(first).map_err(|error| {
         let reason = format!("{error}; choose another address with -dev-listen-address");
         failed(&format!("listen on {first}"), reason)
     })?;
     let start = |(index, addresses): (usize, &Addresses)| {
         let name = format!("node{}", index + 1);
-        Node::start(directory, &name, *addresses, &members)
+        Node::start(directory, &name, *addresses, &members, flags)
             .map_err(|error| failed(&format!("start {name}"), error))
     };
     members.iter().enumerate().map(start).collect()
@@ -100,6 +104,7 @@ impl Node {
         name: &str,
         addresses: Addresses,
         members: &[Addresses],
+        flags: &[String],
     ) -> io::Result<Self> {
         let data = directory.join(name);
         let config_path = data.with_extension("json");
@@ -117,6 +122,7 @@ impl Node {
         let child = command
             .args(["server", "--exit-with-parent", "--config"])
             .arg(&config_path)
+            .args(flags)
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
             .stderr(output)

@@ -16,7 +16,7 @@ use super::{
     metadata::MetadataCommand,
     patch::PatchMethod,
 };
-use crate::failure::Failure;
+use crate::{data_input, failure::Failure};
 
 pub(crate) async fn translate(
     command: KvCommand,
@@ -37,7 +37,7 @@ pub(crate) async fn translate(
             return Err(unsupported("-method=rw, which sends two requests"));
         }
         KvCommand::Patch(args) => {
-            let body = version_body(&args.put.fields().await?, args.put.cas);
+            let body = version_body(&data_input::object(&args.updates().await?)?, args.put.cas);
             let path = versioned_path(&args.put.path, "data", context).await?;
             HttpRequest::new(Operation::Patch, path).with_body(body)
         }

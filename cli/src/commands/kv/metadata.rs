@@ -5,7 +5,10 @@ use std::time::Duration;
 use clap::{ArgAction, Args, Subcommand};
 use serde_json::{Map, Value, json};
 
-use super::{super::common::Context, location::PathArgs};
+use super::{
+    super::common::{Context, parse_pairs},
+    location::PathArgs,
+};
 use crate::{
     duration,
     failure::{Failure, code},
@@ -78,14 +81,17 @@ impl SetArgs {
         }
 
         let mut custom = Map::new();
-        for entry in &self.custom_metadata {
-            let (key, value) = entry.split_once('=').ok_or_else(|| {
-                Failure::local("Error: -custom-metadata must have the form key=value")
-            })?;
-            custom.insert(key.to_owned(), json!(value));
-        }
         for key in &self.remove_custom_metadata {
             custom.insert(key.clone(), Value::Null);
+        }
+        for (key, value) in parse_pairs("-custom-metadata", &self.custom_metadata)? {
+            if custom.contains_key(&key) {
+                return Err(Failure::local(format!(
+                    "Error: the key {key:?} has a new value, and is also in -remove-custom-metadata"
+                )));
+            }
+
+            custom.insert(key, json!(value));
         }
         if !custom.is_empty() {
             body.insert("custom_metadata".into(), Value::Object(custom));

@@ -1,6 +1,7 @@
 //! `tenure kv patch`.
 
 use clap::{Args, ValueEnum};
+use serde_json::value::RawValue;
 
 use super::{
     super::common::Context,
@@ -15,13 +16,36 @@ use crate::{
 
 /// Flags of `tenure kv patch`.
 #[derive(Args, Clone, Debug)]
+#[command(mut_arg("data", |data| data.required(false).required_unless_present("remove_data")))]
 pub(crate) struct PatchArgs {
     /// How to apply the update
     #[arg(long, value_enum, value_name = "METHOD", default_value_t = PatchMethod::Patch)]
     pub(super) method: PatchMethod,
 
+    /// Field to remove; may be repeated
+    #[arg(long, value_name = "KEY")]
+    remove_data: Vec<String>,
+
     #[command(flatten)]
     pub(super) put: PutArgs,
+}
+
+impl PatchArgs {
+    /// Returns the fields to change. Those to remove are null.
+    pub(super) async fn updates(&self) -> Result<Fields, Failure> {
+        let mut updates = data_input::secret_fields(&self.put.data).await?;
+
+        for key in &self.remove_data {
+            let replaced = updates.insert(key.clone(), RawValue::NULL.to_owned());
+            if replaced.is_some_and(|value| value.get() != "null") {
+                return Err(Failure::local(format!(
+                    "Error: the field {key:?} has a new value, and is also in -remove-data"
+                )));
+            }
+        }
+
+        Ok(updates)
+    }
 }
 
 /// The ways to update part of a secret.
@@ -35,8 +59,8 @@ pub(super) enum PatchMethod {
 }
 
 pub(super) async fn run(args: PatchArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let PatchArgs { method, put } = args;
-    let updates = data_input::secret_fields(&put.data).await?;
+    let updates = args.updates().await?;
+    let PatchArgs { method, put, .. } = args;
     let location = put.path.resolve(context).await?;
     location.require_versioned()?;
     let (data, warnings) = match method {

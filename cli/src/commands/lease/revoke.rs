@@ -25,7 +25,7 @@ pub(crate) struct RevokeArgs {
     pub(super) prefix: bool,
 
     /// With -prefix, remove leases even if the external system fails to revoke them. Requires sudo
-    #[arg(long, requires = "prefix")]
+    #[arg(short, long, requires = "prefix")]
     pub(super) force: bool,
 
     /// Accepted for compatibility with Vault. Revocation is always synchronous

@@ -11,7 +11,7 @@ use crate::{
     env::Env,
     failure::Failure,
     secret_input,
-    token_file::{self, TENURE_TOKEN_FILE, VAULT_TOKEN_FILE},
+    token_file::{self, VAULT_TOKEN_FILE},
 };
 
 /// The flags that select the source.
@@ -23,7 +23,7 @@ pub(super) struct SourceArgs {
     source_address: Option<String>,
 
     /// Token for the source: - for standard input, or @file. Default: BAO_TOKEN, VAULT_TOKEN or
-    /// ~/.vault-token
+    /// the stored token (from the token helper, or ~/.vault-token)
     #[arg(long, value_name = "TOKEN")]
     source_token: Option<String>,
 
@@ -91,7 +91,7 @@ pub(super) async fn connect(
         .address_from_flags()
         .or_else(|| target_env.setting("ADDR"));
     let address = address.as_deref().unwrap_or(DEFAULT_ADDRESS);
-    let token = token_file::find_in(&target_env, &[TENURE_TOKEN_FILE], context.console)?;
+    let token = token_file::find_for_migration_target(&target_env, &token, context.console)?;
     let token = token.ok_or_else(|| missing("token for Tenure", "TENURE_TOKEN"))?;
     let target = transport("Tenure", address, &connection.tls(&target_env), &token, "")?;
 

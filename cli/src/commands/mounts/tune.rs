@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
-use tenure_client::proto::{AuditKeys, Texts, TuneMountRequest, TuneTokensRequest};
+use tenure_client::proto::{
+    AuditKeys, Texts, TuneMountRequest, TuneTokensRequest, UserLockoutConfig,
+};
 
 use super::{
     super::{
@@ -47,6 +49,22 @@ pub(crate) struct TuneArgs {
     /// Match an auth method's entity aliases in any case, as Vault does
     #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(super) case_insensitive_aliases: Option<bool>,
+
+    /// Number of consecutive failed logins that locks an auth method's user; 0 uses the default
+    #[arg(long, value_name = "COUNT")]
+    pub(super) user_lockout_threshold: Option<u32>,
+
+    /// Time for which an auth method's user stays locked; 0 uses the default
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    pub(super) user_lockout_duration: Option<Duration>,
+
+    /// Time after the last failed login at which an auth method resets the count; 0 uses the default
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    pub(super) user_lockout_counter_reset_duration: Option<Duration>,
+
+    /// Disable an auth method's user lockout
+    #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(super) user_lockout_disable: Option<bool>,
 
     /// Version of the kv engine; 2 upgrades a version 1 engine in place
     #[arg(long, value_name = "NUMBER")]
@@ -103,6 +121,12 @@ pub(super) async fn run(
     let path = trim_slashes(&args.path);
     let name = kind.name();
 
+    let lockout = UserLockoutConfig {
+        lockout_threshold: args.user_lockout_threshold,
+        lockout_duration: to_proto_duration(args.user_lockout_duration),
+        lockout_counter_reset_duration: to_proto_duration(args.user_lockout_counter_reset_duration),
+        lockout_disable: args.user_lockout_disable,
+    };
     let request = TuneMountRequest {
         path: kind.path(path),
         description: args.description,
@@ -110,7 +134,7 @@ pub(super) async fn run(
         max_lease_ttl: to_proto_duration(args.max_lease_ttl),
         options: options(args.version, &args.options)?,
         token_type: TokenKind::to_proto(args.token_type),
-        user_lockout_config: None,
+        user_lockout_config: (lockout != UserLockoutConfig::default()).then_some(lockout),
         audit_non_hmac_request_keys: audit_keys(args.audit_non_hmac_request_keys),
         audit_non_hmac_response_keys: audit_keys(args.audit_non_hmac_response_keys),
         case_insensitive_aliases: args.case_insensitive_aliases,

@@ -47,7 +47,8 @@ pub(crate) struct GenerateRootArgs {
     #[arg(long, conflicts_with_all = ["decode", "generate_otp", "key"])]
     status: bool,
 
-    /// Decode this encoded token with -otp. Does not contact a server
+    /// Decode this encoded token with -otp: the token itself, - for standard input, or @file. Does
+    /// not contact a server
     #[arg(long, value_name = "ENCODED", conflicts_with_all = ["generate_otp", "key"])]
     decode: Option<String>,
 
@@ -102,8 +103,9 @@ pub(crate) async fn run(args: GenerateRootArgs, context: &mut Context<'_>) -> Re
     }
 
     if let Some(encoded) = &args.decode {
+        let encoded = read_encoded_token(encoded, &args, context).await?;
         let otp = read_otp(&args, context).await?.unwrap_or(Secret::new(""));
-        let token = decode(encoded, &otp)?;
+        let token = decode(encoded.expose(), &otp)?;
 
         let table = format!("{}\n", token.as_str());
         let body = TokenBody {
@@ -199,6 +201,23 @@ async fn submit_key_share(
         encoded,
         context,
     )
+}
+
+async fn read_encoded_token(
+    argument: &str,
+    args: &GenerateRootArgs,
+    context: &mut Context<'_>,
+) -> Result<Secret, Failure> {
+    let label = "the encoded token";
+
+    match Source::parse(argument, label)? {
+        // It is useless without the one-time password, so it needs no warning.
+        Source::Argument(encoded) => Ok(encoded),
+        Source::Stdin if args.otp.as_deref() == Some("-") => Err(Failure::local(
+            "Error: only one of -decode and -otp can be read from standard input",
+        )),
+        source => source.read(label, context.console).await,
+    }
 }
 
 async fn read_otp(

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     failure::{Failure, code},
-    output::Report,
+    output::{OutputArgs, Report},
     progress,
 };
 
@@ -76,7 +76,7 @@ struct InitBody {
 pub(crate) async fn run(args: InitArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.anonymous_client(&args.common)?;
     if args.status {
-        return status(&client, context).await;
+        return status(&client, &args.common.output, context).await;
     }
 
     // The keys are returned only once, so a later error about the output would lose them.
@@ -138,16 +138,28 @@ pub(crate) async fn run(args: InitArgs, context: &mut Context<'_>) -> Result<u8,
     Ok(code::OK)
 }
 
-async fn status(client: &tenure_client::Client, context: &mut Context<'_>) -> Result<u8, Failure> {
+async fn status(
+    client: &tenure_client::Client,
+    output: &OutputArgs,
+    context: &mut Context<'_>,
+) -> Result<u8, Failure> {
     let status = client.seal_status().await.map_err(|error| {
         Failure::local(format!("Error checking initialization: {error}")).with_hint(&error)
     })?;
-    if status.initialized {
-        context.console.line("Tenure is initialized")?;
-        return Ok(code::OK);
-    }
-    context.console.line("Tenure is not initialized")?;
-    Ok(code::REJECTED)
+
+    let (text, code) = if status.initialized {
+        ("Tenure is initialized\n", code::OK)
+    } else {
+        ("Tenure is not initialized\n", code::REJECTED)
+    };
+    let body = serde_json::json!({ "Initialized": status.initialized });
+
+    output.show(
+        &Report::flat(text.to_owned(), body)?,
+        context.env,
+        context.console,
+    )?;
+    Ok(code)
 }
 
 fn report(keys: &InitKeys, threshold: u32) -> Result<Report<InitBody>, Failure> {

@@ -5,6 +5,7 @@ mod fence;
 mod generate_root;
 pub(super) mod http_request;
 mod init;
+mod join;
 mod key_share;
 mod key_status;
 mod members;

@@ -12,7 +12,7 @@ use tenure_client::{
 
 use super::{
     super::common::{CommonArgs, Context},
-    fence, recover, snapshot,
+    fence, join, recover, snapshot,
 };
 use crate::{
     connection::ConnectionArgs,
@@ -20,7 +20,6 @@ use crate::{
     failure::{Failure, code},
     output::{Envelope, Report, columns, key_values, time},
     progress,
-    secret_input::Source,
 };
 
 /// Subcommands of `tenure operator raft`.
@@ -29,7 +28,7 @@ pub(crate) enum RaftCommand {
     /// Create a short-lived token that lets new servers join
     JoinToken(JoinTokenArgs),
     /// Join an uninitialized server to a cluster
-    Join(JoinArgs),
+    Join(join::JoinArgs),
     /// List the Raft members and their state
     ListPeers(ListPeersArgs),
     /// Permanently remove a member from the cluster
@@ -58,26 +57,6 @@ pub(crate) struct JoinTokenArgs {
     common: CommonArgs,
 }
 
-/// Flags of `tenure operator raft join`.
-#[derive(Args, Clone, Debug)]
-pub(crate) struct JoinArgs {
-    /// Existing members, tried in order: API URLs (https://host:8200) or peer addresses (host:8201)
-    #[arg(value_name = "ADDRESS", required = true)]
-    peers: Vec<String>,
-
-    /// Join token: - for standard input, or @file. Without it, the server authenticates with the
-    /// unseal keys, so run `tenure operator unseal` next
-    #[arg(long, value_name = "-|@FILE", allow_hyphen_values = true)]
-    join_token: Option<String>,
-
-    /// Join as a non-voter (a read replica), which serves reads but does not count for the quorum
-    #[arg(long)]
-    non_voter: bool,
-
-    #[command(flatten)]
-    connection: ConnectionArgs,
-}
-
 /// Flags of `tenure operator raft list-peers`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ListPeersArgs {
@@ -103,7 +82,7 @@ pub(crate) struct PeerArgs {
 pub(crate) async fn run(command: RaftCommand, context: &mut Context<'_>) -> Result<u8, Failure> {
     match command {
         RaftCommand::JoinToken(args) => join_token(args, context).await?,
-        RaftCommand::Join(args) => join(args, context).await?,
+        RaftCommand::Join(args) => join::run(args, context).await?,
         RaftCommand::ListPeers(args) => list_peers(args, context).await?,
         RaftCommand::RemovePeer(args) => remove_peer(args, context).await?,
         RaftCommand::Promote(args) => promote(args, context).await?,
@@ -140,35 +119,6 @@ async fn join_token(args: JoinTokenArgs, context: &mut Context<'_>) -> Result<()
     args.common
         .output
         .show(&report, context.env, context.console)
-}
-
-async fn join(args: JoinArgs, context: &mut Context<'_>) -> Result<(), Failure> {
-    let token = match &args.join_token {
-        None => None,
-        Some(source) => {
-            let source = Source::parse(source, "Join token")?;
-            Some(source.read("Join token", context.console).await?)
-        }
-    };
-
-    let client = args.connection.anonymous(context.env)?;
-    let join = async {
-        if args.non_voter {
-            client.join_as_non_voter(&args.peers, token.as_ref()).await
-        } else {
-            client.join(&args.peers, token.as_ref()).await
-        }
-    };
-    let node_id = progress::wait("Joining cluster", join)
-        .await
-        .map_err(|error| Failure::call("joining", &error))?;
-
-    let text = match node_id {
-        Some(id) => format!("Success! The server has joined as node {id}."),
-        None => "The server will join once it has the unseal keys. Run: tenure operator unseal"
-            .to_owned(),
-    };
-    context.console.line(&text)
 }
 
 /// A superset of `vault operator raft list-peers -format=json`.

@@ -1,11 +1,16 @@
 //! Starts a server. All logic is in the server crate.
 
-use std::{io::Write, net::SocketAddr, sync::Arc};
+use std::{io::Write, net::SocketAddr, path::Path, sync::Arc};
 
 use rustix::process::{Signal, set_parent_process_death_signal};
-use tenure_server::{Dev, DevReady, RunError, config::DevOptions};
+use tenure_core::types::TokenId;
+use tenure_edge::config::ListenerTls;
+use tenure_server::{
+    Dev, DevReady, RunError,
+    config::{ConfigSources, DevOptions},
+};
 
-use super::ServerArgs;
+use super::{ServerArgs, dev_tls::DevCertificates};
 use crate::{
     commands::{dev_cluster, self_init::Applier},
     env::Env,
@@ -28,21 +33,30 @@ pub(crate) fn run(args: &ServerArgs, env: &Env) -> Result<u8, Failure> {
         return run_dev_cluster(args, env);
     }
 
-    if args.dev {
-        tenure_server::dev(dev_settings(args, env)?).map_err(failed)?;
+    if args.dev || args.dev_tls || args.dev_kv_v1 {
+        let (settings, _certificates) = dev_settings(args, env)?;
+        tenure_server::dev(settings).map_err(failed)?;
     } else if args.config.is_empty() {
         return Err(Failure::local(
             "Error: specify a configuration file with -config, or use -dev",
         ));
     } else {
-        tenure_server::serve(&args.config, Arc::new(Applier)).map_err(failed)?;
+        tenure_server::serve(config_sources(args), Arc::new(Applier)).map_err(failed)?;
     }
 
     Ok(code::OK)
 }
 
+fn config_sources(args: &ServerArgs) -> ConfigSources {
+    ConfigSources {
+        paths: args.config.clone(),
+        log_level: args.log_level,
+        log_format: args.log_format,
+    }
+}
+
 fn run_dev_cluster(args: &ServerArgs, env: &Env) -> Result<u8, Failure> {
-    let settings = dev_settings(args, env)?;
+    let (settings, _) = dev_settings(args, env)?;
     if !settings.options.address.ip().is_loopback() {
         return Err(Failure::local(format!(
             "Error: {LISTEN_SETTING} must be a loopback address for a dev cluster; use -dev for \
@@ -50,14 +64,28 @@ fn run_dev_cluster(args: &ServerArgs, env: &Env) -> Result<u8, Failure> {
         )));
     }
 
+    // The nodes are regular servers, which do not accept a dev server's short IDs.
+    if let Some(Err(error)) = settings.root_token.as_deref().map(TokenId::custom) {
+        return Err(Failure::local(format!(
+            "Error: invalid -dev-root-token-id for a dev cluster: {error}"
+        )));
+    }
+
+    let level = args.log_level.map(|level| format!("-log-level={level:?}"));
+    let format = args
+        .log_format
+        .map(|format| format!("-log-format={format:?}"));
+
     dev_cluster::run(&dev_cluster::Options {
         address: settings.options.address,
         root_token: settings.root_token,
         store_token: !args.dev_no_store_token,
+        node_flags: level.into_iter().chain(format).collect(),
     })
 }
 
-fn dev_settings(args: &ServerArgs, env: &Env) -> Result<Dev, Failure> {
+/// Returns the settings of a dev server, and its TLS files, which must outlive the server.
+fn dev_settings(args: &ServerArgs, env: &Env) -> Result<(Dev, Option<DevCertificates>), Failure> {
     let setting = |flag: &Option<String>, variable| flag.clone().or_else(|| env.setting(variable));
 
     let mut options = DevOptions::default();
@@ -70,22 +98,57 @@ fn dev_settings(args: &ServerArgs, env: &Env) -> Result<Dev, Failure> {
         options.cluster_port = 0;
     }
 
+    let listen = options.address;
+    let mut certificates = None;
+    if args.dev_tls {
+        let created = DevCertificates::create(
+            args.dev_tls_cert_dir.as_deref(),
+            listen.ip(),
+            &args.dev_tls_san,
+        )
+        .map_err(|error| {
+            Failure::local(format!("Error creating the files of -dev-tls: {error}"))
+        })?;
+        options.tls = ListenerTls::Files(created.listener.clone());
+        certificates = Some(created);
+    }
+
+    let ca_file = certificates.as_ref().map(|files| files.ca_file.clone());
     let store_token = !args.dev_no_store_token;
-    Ok(Dev {
+    let settings = Dev {
         options,
-        config: args.config.clone(),
-        root_token: setting(&args.dev_root_token_id, "DEV_ROOT_TOKEN_ID"),
-        on_ready: Box::new(move |ready| print_dev_banner(&ready, options.address, store_token)),
-    })
+        config: config_sources(args),
+        kv_v1: args.dev_kv_v1,
+        root_token: setting(&args.dev_root_token_id, "DEV_ROOT_TOKEN_ID")
+            .filter(|id| !id.is_empty()),
+        on_ready: Box::new(move |ready| {
+            print_dev_banner(&ready, listen, ca_file.as_deref(), store_token)
+        }),
+    };
+
+    Ok((settings, certificates))
 }
 
 /// Prints the dev server's banner. Like `operator init`, it deliberately prints the root token and
 /// the unseal key.
-fn print_dev_banner(ready: &DevReady<'_>, listen: SocketAddr, store_token: bool) {
+fn print_dev_banner(
+    ready: &DevReady<'_>,
+    listen: SocketAddr,
+    ca_file: Option<&Path>,
+    store_token: bool,
+) {
+    let (no_tls, export_ca) = match ca_file {
+        Some(file) => (
+            "",
+            format!("    export TENURE_CACERT='{}'\n", file.display()),
+        ),
+        None => ("no TLS and ", String::new()),
+    };
+
     let mut text = format!(
-        "==> DEVELOPMENT SERVER. It has no TLS and one unseal key, and its data is deleted \
+        "==> DEVELOPMENT SERVER. It has {no_tls}one unseal key, and its data is deleted \
          on exit.\n    Never use it for real secrets.\n\nIn another terminal:\n\n    export \
-         TENURE_ADDR='{}'\n\nUnseal key: {}\nRoot token: {}\n",
+         TENURE_ADDR='{}'\n{export_ca}\nUnseal key: {}\nRoot token: {}\n",
         ready.address, ready.share, ready.root_token
     );
     if !listen.ip().is_loopback() {
@@ -138,7 +201,7 @@ mod tests {
             ),
             (flags, CONTAINER, "127.0.0.1:1", Some("flag")),
         ] {
-            let settings = dev_settings(&args, &Env::from_pairs(variables)).unwrap();
+            let (settings, _) = dev_settings(&args, &Env::from_pairs(variables)).unwrap();
             assert_eq!(settings.options.address.to_string(), address);
             assert_eq!(settings.root_token.as_deref(), token);
         }

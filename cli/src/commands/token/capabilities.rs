@@ -24,8 +24,8 @@ pub(crate) struct CapabilitiesArgs {
     #[arg(long, value_name = "TOKEN|-|@FILE", conflicts_with = "accessor")]
     token: Option<String>,
 
-    /// Accessor of the token to check
-    #[arg(long, value_name = "ACCESSOR")]
+    /// Accessor of the token to check. Without a value, the first argument is the accessor
+    #[arg(long, value_name = "ACCESSOR", num_args = 0..=1, default_missing_value = "true")]
     accessor: Option<String>,
 
     /// Print the rule and policies that apply to each path. Requires permission to read the token's
@@ -41,6 +41,17 @@ pub(crate) async fn run(
     mut args: CapabilitiesArgs,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
+    match args.accessor.as_deref() {
+        Some("true") if args.paths.len() < 2 => {
+            return Err(Failure::local(
+                "Error: -accessor requires an accessor and a path",
+            ));
+        }
+        Some("true") => args.accessor = Some(args.paths.remove(0)),
+        Some("false") => args.accessor = None,
+        _ => {}
+    }
+
     let has_subject = args.token.is_some() || args.accessor.is_some();
     if args.paths.len() > 1 && !has_subject && args.paths.first().is_some_and(|word| is_token(word))
     {

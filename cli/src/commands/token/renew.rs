@@ -26,8 +26,12 @@ pub(crate) struct RenewArgs {
 
     /// TTL to request, counted from now; the server may grant less. If 0 or omitted, the original
     /// TTL is requested
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    #[arg(short, long, value_name = "DURATION", value_parser = duration::parse)]
     pub(super) increment: Option<Duration>,
+
+    /// Exit with 1 if the server grants less than -increment. The token is still renewed
+    #[arg(long)]
+    fail_if_not_fulfilled: bool,
 
     #[command(flatten)]
     common: CommonArgs,
@@ -35,6 +39,13 @@ pub(crate) struct RenewArgs {
 
 pub(crate) async fn run(args: RenewArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let increment = args.increment.filter(|increment| !increment.is_zero());
+    let required = increment.filter(|_| args.fail_if_not_fulfilled);
+    if required.is_some() && args.common.wrap_ttl(context.env)?.is_some() {
+        return Err(Failure::local(
+            "Error: -fail-if-not-fulfilled cannot check a wrapped response; use -wrap-ttl=0",
+        ));
+    }
+
     let accessor = args.accessor.resolve(args.target.as_deref())?;
     let token = match (&args.target, accessor) {
         (Some(target), None) => Some(token_argument(target, context).await?),
@@ -48,6 +59,16 @@ pub(crate) async fn run(args: RenewArgs, context: &mut Context<'_>) -> Result<u8
         (None, None) => client.renew_self(increment).await,
     };
     let auth = response.map_err(|error| Failure::call("renewing token", &error))?;
+
+    // A token that never expires has no TTL.
+    if let (Some(required), Some(granted)) = (required, auth.lease_duration)
+        && granted.seconds.unsigned_abs() < required.as_secs()
+    {
+        return Err(Failure::local(format!(
+            "Error: the token was renewed for only {}, which is less than -increment",
+            duration::format_seconds(granted.seconds)
+        )));
+    }
 
     args.common.output.show(
         &auth_report(auth, client.last_request_id()),

@@ -4,12 +4,15 @@ mod apply;
 mod dry_run;
 mod exposure;
 mod files;
+mod input;
 mod mfa;
 mod migrate;
 mod run;
 mod scripting;
 mod sessions;
 mod ssh;
+mod unix_socket;
+mod vault_flags;
 
 use std::{
     io::{BufRead, BufReader},

@@ -287,8 +287,8 @@ fn a_use_limit_suffices_or_is_reported() {
                tenure run {flags} -env A=secret/app#password -- printenv A"
         )
     };
-    assert_eq!(server.run(&(run(3, "") + " 2>&1")), "canary\n");
-    for (uses, flags) in [(1, ""), (2, ""), (2, "-restart")] {
+    assert_eq!(server.run(&(run(2, "") + " 2>&1")), "canary\n");
+    for (uses, flags) in [(1, ""), (1, "-restart")] {
         server.assert_fails(&run(uses, flags), 2, "use limit");
     }
 }
