@@ -129,7 +129,8 @@ impl ClientListener {
 
     /// Makes the listener accept same-origin gRPC-Web. Without a translator, it rejects gRPC-Web.
     #[must_use]
-    pub fn with_grpc_web(self, grpc_web: Option<GrpcWebTranslator>) -> Self {
+    pub fn with_grpc_web(self, translator: GrpcWebTranslator) -> Self {
+        let grpc_web = Some(translator);
         Self { grpc_web, ..self }
     }
 

@@ -8,10 +8,7 @@ use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
-use tenure_edge::listen::BoxedService;
 use tonic::{Code, body::Body};
-use tonic_web::GrpcWebLayer;
-use tower::Layer;
 
 /// The console's path. It is also the `method` of its requests in metrics and logs.
 pub const ROOT: &str = "/ui/";
@@ -127,11 +124,6 @@ impl Asset {
 /// Returns whether the console responds to requests for this path.
 pub fn serves(path: &str) -> bool {
     matches!(path, "/" | "/ui") || path.starts_with(ROOT)
-}
-
-/// Wraps a listener's gRPC service in one that accepts gRPC-Web, which the console calls.
-pub fn translate_grpc_web(service: BoxedService) -> BoxedService {
-    BoxedService::new(GrpcWebLayer::new().layer(service))
 }
 
 /// Responds to a request for a path that the console [`serves`].

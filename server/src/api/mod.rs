@@ -3,6 +3,7 @@
 
 pub mod console;
 pub mod grpc;
+pub mod grpc_web;
 pub mod http;
 mod members;
 mod router;

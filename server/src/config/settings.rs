@@ -28,7 +28,7 @@ pub struct Config {
     pub cluster_listen: SocketAddr,
     /// `cluster_name`: a display name, which should be the same on all nodes.
     pub cluster_name: Option<String>,
-    /// `ui`: whether the client listeners serve the web console and gRPC-Web.
+    /// `ui`: whether the client listeners serve the web console.
     pub ui: bool,
     /// `default_lease_ttl`: the TTL of tokens and leases that do not request one.
     pub default_lease_ttl: Duration,

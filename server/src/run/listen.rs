@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use futures_util::FutureExt;
 use tenure_edge::{
     listen::{
-        BodyBudget, BoxedService, ClientListener, Edge, GrpcWebTranslator, HealthListener, Methods,
-        OperatorMatcher, serve_health,
+        BodyBudget, BoxedService, ClientListener, Edge, HealthListener, Methods, OperatorMatcher,
+        serve_health,
     },
     telemetry::{MetricsListener, serve_metrics},
 };
@@ -17,7 +17,7 @@ use tonic::service::Routes;
 
 use super::{RunError, client_listener::RunningListener, components::Components, tasks::Tasks};
 use crate::{
-    api::{ApiRouter, console, grpc, http},
+    api::{ApiRouter, console, grpc, grpc_web, http},
     config::Config,
     ha::{
         Readiness,
@@ -40,9 +40,6 @@ pub(super) async fn listen(
     let node = &server.instance.state.node;
     let stop = &tasks.stop;
 
-    let grpc_web = config
-        .ui
-        .then_some::<GrpcWebTranslator>(console::translate_grpc_web);
     let edge = Edge {
         metrics: Arc::clone(metrics),
         methods: Arc::new(known_methods()?),
@@ -71,7 +68,7 @@ pub(super) async fn listen(
         let bound = ClientListener::bind(&listener.edge).await?;
         let bound = bound
             .with_shedding(readiness.shedding())
-            .with_grpc_web(grpc_web);
+            .with_grpc_web(grpc_web::translate);
         tracing::info!(address = %bound.address(), "listening for client requests");
 
         let extra_services = grpc::reflection().map_err(build_error)?;

@@ -241,7 +241,7 @@ fn grpc_web_calls_are_audited_and_rate_limited() {
 
 #[test]
 #[ignore = "system: other programs"]
-fn without_the_setting_there_is_no_console_and_no_grpc_web() {
+fn without_the_setting_there_is_grpc_web_but_no_console() {
     run(async |scenario| {
         // Earlier releases started with any value.
         let cluster = start(scenario, options("ui = \"maybe\"\n")?).await?;
@@ -249,7 +249,13 @@ fn without_the_setting_there_is_no_console_and_no_grpc_web() {
         for path in ["/", "/ui/", "/ui/app.js"] {
             assert_eq!(curl(&cluster, path, &[])?.status(), "404", "{path}");
         }
-        assert_eq!(call(&cluster, &write_policy("rejected"), &["-H", GRPC_WEB])?.status(), "415");
+
+        let response = call(&cluster, &write_policy("accepted"), &["-H", GRPC_WEB])?;
+        assert_eq!(response.header("x-accel-buffering"), Some("no"));
+        cluster.client()?.read_policy("accepted").await?;
+
+        let cross_origin = ["-H", GRPC_WEB, "-H", "origin: http://other.test"];
+        assert_eq!(call(&cluster, &write_policy("rejected"), &cross_origin)?.status(), "403");
         ensure!(cluster.client()?.read_policy("rejected").await.is_err(), "the call was executed");
         Ok(())
     });
