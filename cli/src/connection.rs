@@ -5,11 +5,13 @@ use std::{fs, io, path::Path, time::Duration};
 use clap::Args;
 use tenure_client::{Client, Secret};
 use tenure_outbound::{api_transport::ApiTransport, https::HttpClient};
-use tenure_url::HttpUrl;
+use tenure_url::{HttpUrl, unix_socket_path};
 use zeroize::Zeroizing;
 
 use crate::{console::Console, duration, env::Env, failure::Failure, token_file};
 
+/// The base URL of requests that go to a Unix socket.
+pub(crate) const UNIX_BASE_URL: &str = "http://localhost";
 /// The server address if neither a flag nor the environment sets one.
 pub(crate) const DEFAULT_ADDRESS: &str = "https://127.0.0.1:8200";
 /// The default timeout of each request.
@@ -23,6 +25,7 @@ const RETRY_WINDOW: Duration = Duration::from_secs(3);
 pub(crate) struct ConnectionArgs {
     /// Server address (https://host:port, or http://host:port without TLS), or several separated by
     /// commas. Single-node commands (status, operator init, unseal, seal, raft join) use the first.
+    /// For a Unix socket, use unix:///path.
     /// Default: https://127.0.0.1:8200. Environment: TENURE_AGENT_ADDR, VAULT_AGENT_ADDR,
     /// TENURE_ADDR or VAULT_ADDR, in that order
     #[arg(long, value_name = "URL[,URL]")]
@@ -125,6 +128,14 @@ impl TlsSettings {
 
         let mut nodes = Vec::new();
         for address in addresses.split(',') {
+            let socket = unix_socket_path(address.trim())
+                .map_err(|problem| invalid(&format!("address: {problem}")))?;
+            if let Some(path) = socket {
+                let url = HttpUrl::parse(UNIX_BASE_URL).map_err(invalid)?;
+                nodes.push((url.base(), HttpClient::for_unix_socket(&url, path)));
+                continue;
+            }
+
             let url = HttpUrl::parse(address.trim())
                 .map_err(|problem| invalid(&format!("address: {problem}")))?;
             let client = HttpClient::with_pem(&url, &ca, identity, self.server_name.clone());

@@ -1,6 +1,6 @@
 //! Troubleshooting hints for common request errors.
 
-use tenure_client::{Code, Error, ErrorKind};
+use tenure_client::{Applied, Code, Error, ErrorKind};
 
 /// Hints for connection errors, each with the fragments of the TLS, HTTP/2 or OS error that it
 /// applies to. Those libraries expose no error codes through the client.
@@ -21,10 +21,20 @@ const CONNECTION_HINTS: [(&[&str], &str); 4] = [
          -tls-server-name or TENURE_TLS_SERVER_NAME.",
     ),
     (
-        &["Connection refused"],
+        &["Connection refused", "No such file or directory"],
         "No server is listening at this address. Check -address, TENURE_ADDR and VAULT_ADDR.",
     ),
 ];
+
+/// Returns a warning if the request was interrupted after the server may have received it.
+pub(crate) fn for_outcome(error: &Error) -> Option<&'static str> {
+    let was_interrupted = matches!(error.code(), Code::Unavailable | Code::DeadlineExceeded);
+
+    (was_interrupted && error.applied() == Applied::Maybe).then_some(
+        "The outcome is unknown. If this command makes a change, it may have been applied, so \
+         check before you repeat it.",
+    )
+}
 
 /// Returns a hint for `error`, if there is one.
 pub(crate) fn for_error(error: &Error) -> Option<&'static str> {
@@ -68,7 +78,7 @@ pub(crate) fn for_error(error: &Error) -> Option<&'static str> {
         ),
         (_, Code::Unauthenticated) => Some(
             "Check your token. It is read from TENURE_TOKEN, VAULT_TOKEN, ~/.tenure-token or \
-             ~/.vault-token, in that order.",
+             ~/.vault-token, in that order. A token_helper in ~/.vault replaces both files.",
         ),
         _ => None,
     }
@@ -88,7 +98,9 @@ fn missing_tls(error: &Error) -> Option<&'static str> {
     let never_connected = ["tcp connect error", "dns error", "deadline has elapsed"]
         .iter()
         .any(|fragment| error.message().contains(fragment));
-    (is_plaintext && !never_connected).then_some(
+    let has_response = error.kind() != ErrorKind::Connect || error.message().contains("proxy");
+
+    (is_plaintext && !never_connected && !has_response).then_some(
         "The server closed the connection or sent an invalid response. If it expects TLS, use \
          https:// in TENURE_ADDR or -address.",
     )

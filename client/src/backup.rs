@@ -12,7 +12,7 @@ use tenure_proto::v1::{
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Streaming, transport::Channel};
+use tonic::Streaming;
 
 use crate::{
     call::{Client, Scope},
@@ -21,6 +21,7 @@ use crate::{
         RESPONSE_BYTES_MAX, RESTORE_CHUNK_BYTES, RESTORE_CHUNKS_QUEUED, SNAPSHOT_DEADLINE_MS,
     },
     retry::Idempotency,
+    transport::{Transport, Unbuffered},
 };
 
 /// A snapshot download. Concatenate its chunks to get the snapshot file, which has an end marker so
@@ -60,8 +61,8 @@ impl Client {
                 // `Repeatable` would apply the short read timeout to the whole stream.
                 Idempotency::Once,
                 v1::SaveSnapshotRequest {},
-                |channel: Channel, request| async move {
-                    BackupServiceClient::new(channel)
+                |transport: Transport, request| async move {
+                    BackupServiceClient::new(transport)
                         .max_decoding_message_size(RESPONSE_BYTES_MAX)
                         .save_snapshot(request)
                         .await
@@ -107,9 +108,9 @@ impl Client {
                 Scope::Cluster,
                 Idempotency::Once,
                 open,
-                move |channel: Channel, request| {
+                move |transport: Transport, request| {
                     let error_slot = Arc::clone(&error_slot);
-                    let request = request.map(|open| {
+                    let mut request = request.map(|open| {
                         let (parts, queue) = mpsc::channel(RESTORE_CHUNKS_QUEUED);
                         tokio::task::spawn_blocking(move || {
                             if let Err(error) = send_file(options, &*open, &parts) {
@@ -120,9 +121,10 @@ impl Client {
                         });
                         ReceiverStream::new(queue)
                     });
+                    request.extensions_mut().insert(Unbuffered);
 
                     async move {
-                        BackupServiceClient::new(channel)
+                        BackupServiceClient::new(transport)
                             .restore_snapshot(request)
                             .await
                     }

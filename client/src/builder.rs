@@ -1,26 +1,17 @@
 //! Configures and builds a [`Client`]. Connections are opened lazily, by the first call.
 
-use std::{fmt, sync::Arc, time::Duration};
+mod endpoints;
 
-use tenure_tls::{ServerVerifier, without_byte_order_marks};
-use tenure_url::HttpUrl;
-use tonic::transport::{ClientTlsConfig, Endpoint, Identity};
+use std::{fmt, sync::Arc, time::Duration};
 
 use crate::{
     call::{Client, Settings},
     error::Error,
-    limits::{
-        CONNECT_TIMEOUT_MS, DEADLINE_MS, KEEP_ALIVE_INTERVAL_MS, KEEP_ALIVE_TIMEOUT_MS,
-        READ_ATTEMPT_MS,
-    },
-    node::Node,
+    limits::{CONNECT_TIMEOUT_MS, DEADLINE_MS, READ_ATTEMPT_MS},
     secret::Secret,
     session::TokenSource,
     wire::authorization,
 };
-
-/// The client's user agent.
-const USER_AGENT: &str = concat!("tenure-client/", env!("CARGO_PKG_VERSION"));
 
 /// A builder for a [`Client`]. Server certificates are always verified; there is no option to skip
 /// verification.
@@ -72,7 +63,8 @@ impl Builder {
         }
     }
 
-    /// Adds a node address: `https://host:port`, or `http://host:port` without TLS.
+    /// Adds a node address: `https://host:port`, `http://host:port` without TLS, or
+    /// `unix:///path` for a Unix socket.
     #[must_use]
     pub fn address(mut self, address: impl Into<String>) -> Self {
         self.addresses.push(address.into());
@@ -199,90 +191,6 @@ impl Builder {
             },
         ))
     }
-
-    fn build_node(&self, address: &str) -> Result<Node, Error> {
-        // Credentials in a URL must not leak into the error message.
-        let invalid = |reason: &str| {
-            if address.contains('@') {
-                Error::config(format!("invalid address: {reason}"))
-            } else {
-                Error::config(format!("invalid address {address:?}: {reason}"))
-            }
-        };
-        let url = HttpUrl::parse(address)
-            .and_then(HttpUrl::require_no_path)
-            .map_err(invalid)?;
-
-        let mut endpoint = Endpoint::from(url.uri().clone())
-            .user_agent(USER_AGENT)
-            .map_err(|error| invalid(&error.to_string()))?
-            .connect_timeout(self.connect_timeout)
-            .tcp_nodelay(true)
-            .http2_keep_alive_interval(Duration::from_millis(KEEP_ALIVE_INTERVAL_MS))
-            .keep_alive_timeout(Duration::from_millis(KEEP_ALIVE_TIMEOUT_MS));
-
-        if url.is_tls() {
-            endpoint = endpoint
-                .tls_config_with_verifier(self.tls_config()?, Arc::new(self.verifier()?))
-                .map_err(|error| match self.client_identity {
-                    Some(_) => Error::config(format!(
-                        "invalid TLS settings: {}; check that the client certificate is X.509 \
-                         version 3 and matches its key",
-                        format_error_chain(&error)
-                    )),
-                    None => invalid(&format_error_chain(&error)),
-                })?;
-        }
-
-        Ok(Node::new(
-            address.trim_end_matches('/').to_owned(),
-            endpoint,
-        ))
-    }
-
-    fn verifier(&self) -> Result<ServerVerifier, Error> {
-        match self.ca_pem.as_deref() {
-            Some(pem) if !is_pem(pem, b"CERTIFICATE") => Err(Error::config(
-                "the CA file contains no PEM certificate (BEGIN CERTIFICATE)",
-            )),
-            pem => ServerVerifier::new(pem.unwrap_or_default()).map_err(Error::config),
-        }
-    }
-
-    fn tls_config(&self) -> Result<ClientTlsConfig, Error> {
-        // `connect_timeout` covers only the TCP connection.
-        let mut config = ClientTlsConfig::new().timeout(self.connect_timeout);
-        if let Some((certificate, key)) = &self.client_identity {
-            if !is_pem(certificate, b"CERTIFICATE")
-                || !is_pem(key.expose().as_bytes(), b"PRIVATE KEY")
-            {
-                return Err(Error::config(
-                    "the client certificate or its key is not valid PEM",
-                ));
-            }
-            config = config.identity(Identity::from_pem(
-                without_byte_order_marks(certificate),
-                without_byte_order_marks(key.expose().as_bytes()),
-            ));
-        }
-
-        if let Some(name) = &self.tls_server_name {
-            config = config.domain_name(name);
-        }
-
-        Ok(config)
-    }
-}
-
-/// Returns whether `text` contains a PEM block of this kind.
-fn is_pem(text: &[u8], kind: &[u8]) -> bool {
-    let text = without_byte_order_marks(text);
-    let mut kinds = text
-        .split(|byte| *byte == b'\n')
-        .map(<[u8]>::trim_ascii)
-        .filter_map(|line| line.strip_prefix(b"-----BEGIN ")?.strip_suffix(b"-----"));
-    // A key's label may include its algorithm, as in "EC PRIVATE KEY".
-    kinds.any(|found| found.ends_with(kind))
 }
 
 impl fmt::Debug for Builder {
@@ -293,17 +201,6 @@ impl fmt::Debug for Builder {
             .field("deadline", &self.deadline)
             .finish_non_exhaustive()
     }
-}
-
-fn format_error_chain(error: &dyn std::error::Error) -> String {
-    let mut message = error.to_string();
-    let mut source = error.source();
-    while let Some(error) = source {
-        message.push_str(": ");
-        message.push_str(&error.to_string());
-        source = error.source();
-    }
-    message
 }
 
 #[cfg(test)]
@@ -322,6 +219,7 @@ mod tests {
             "https://user:pass@host:8200",
             "http://host:port",
             "http://host:",
+            "unix://",
             "http://host:70000",
         ] {
             let error = Client::builder().address(address).build().unwrap_err();

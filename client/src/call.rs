@@ -17,7 +17,6 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{
     Response, Status,
     metadata::{AsciiMetadataValue, MetadataMap, MetadataValue},
-    transport::Channel,
 };
 
 use crate::{
@@ -29,16 +28,19 @@ use crate::{
     retry::{AttemptLimit, Idempotency, Round, backoff, is_node_unavailable, may_retry},
     secret::Secret,
     session::TokenSource,
+    transport::Transport,
     wire::{authorization, decode, encode, unary},
     wrapping::{Wrapping, unless_wrapped},
 };
 
 /// A header that a listener may require (`require_request_header`), so that web pages and redirects
 /// cannot forge calls.
-const VAULT_REQUEST_HEADER: &str = "x-vault-request";
+pub(crate) const VAULT_REQUEST_HEADER: &str = "x-vault-request";
 /// A header that controls whether a node waits for an active node. With "false", the node fails
 /// immediately. With "election", it waits only while it can reach a quorum.
 const WAIT_FOR_READY: &str = "x-tenure-wait-for-ready";
+/// Part of the server's message when a certificate login or renewal has no certificate.
+const NO_CLIENT_CERTIFICATE: &str = "no TLS client certificate";
 
 /// A client for one Tenure cluster. Clones are cheap and share their connections.
 #[derive(Clone)]
@@ -170,8 +172,8 @@ impl Client {
         method: &'static str,
         message: Bytes,
     ) -> ResponseFuture<'_> {
-        let call = move |channel, request| async move {
-            unary(channel, method, request).await.map(unless_wrapped)
+        let call = move |transport, request| async move {
+            unary(transport, method, request).await.map(unless_wrapped)
         };
         Box::pin(async move { self.call(scope, idempotency, message, call).await? })
     }
@@ -186,7 +188,7 @@ impl Client {
     ) -> Result<A, Error>
     where
         Q: Clone,
-        F: Fn(Channel, tonic::Request<Q>) -> R,
+        F: Fn(Transport, tonic::Request<Q>) -> R,
         R: Future<Output = Result<Response<A>, Status>>,
     {
         let start = Instant::now();
@@ -232,7 +234,7 @@ impl Client {
             };
 
             let request = self.request(message.clone(), token.as_deref(), attempt_timeout)?;
-            let sending = node.attempt(idempotency, send(node.channel(), request));
+            let sending = node.attempt(idempotency, send(node.transport(), request));
             let error = match timeout(attempt_timeout, sending).await {
                 Ok(Ok(response)) => {
                     if scope == Scope::Cluster {
@@ -246,12 +248,14 @@ impl Client {
                     }
                     return Ok(response.into_inner());
                 }
-                // The node was closing the connection. The channel now opens a new one.
+                // The node was closing the connection. The next attempt opens a new one.
                 Ok(Err(status)) if resends < RESENDS_MAX && was_never_sent(&status) => {
                     resends += 1;
                     continue;
                 }
-                Ok(Err(status)) => Error::from_status(&status, &node.address),
+                Ok(Err(status)) => {
+                    self.explain_fallback(Error::from_status(&status, &node.address))
+                }
                 Err(_) => Error::deadline(attempt_timeout, &node.address),
             };
 
@@ -352,12 +356,32 @@ impl Client {
         } else {
             return;
         };
-        let index = self
-            .addresses()
-            .position(|address| Some(address) == error.address());
-        if let Some(node) = index.and_then(|index| self.node(index)) {
+        if let Some(node) = self.failed_node(error) {
             node.redial(min_age);
         }
+    }
+
+    fn failed_node(&self, error: &Error) -> Option<Arc<Node>> {
+        let mut addresses = self.addresses();
+        self.node(addresses.position(|address| Some(address) == error.address())?)
+    }
+
+    /// Returns whether `error` occurred at an address that is reached through gRPC-Web.
+    pub(crate) fn used_fallback(&self, error: &Error) -> bool {
+        let node = self.failed_node(error);
+        node.is_some_and(|node| node.transport().is_fallback())
+    }
+
+    /// Adds the cause to the server's complaint about a missing client certificate.
+    fn explain_fallback(&self, error: Error) -> Error {
+        if error.message().contains(NO_CLIENT_CERTIFICATE) && self.used_fallback(&error) {
+            return error.with_fallback_note(
+                "the server ignores client certificates over gRPC-Web, so connect to a node \
+                 directly or through a TCP load balancer",
+            );
+        }
+
+        error
     }
 
     /// Makes the next call or stream start at the next address.
@@ -374,7 +398,7 @@ impl Client {
         open: F,
     ) -> Result<(A, String), Error>
     where
-        F: FnOnce(Channel, StreamMetadata) -> R,
+        F: FnOnce(Transport, StreamMetadata) -> R,
         R: Future<Output = Result<Response<A>, Status>>,
     {
         let index = self.preferred.load(Ordering::Relaxed) % self.nodes.len().max(1);
@@ -385,7 +409,7 @@ impl Client {
         let mut metadata = MetadataMap::new();
         self.add_common_metadata(&mut metadata);
         let stream_metadata = StreamMetadata(self.token(), metadata);
-        let opening = open(node.channel(), stream_metadata);
+        let opening = open(node.transport(), stream_metadata);
         let opening = node.attempt(Idempotency::Repeatable, opening);
         match timeout(attempt_timeout, opening).await {
             Ok(Ok(response)) => Ok((response.into_inner(), node.address.clone())),

@@ -9,6 +9,7 @@ use tonic_types::StatusExt;
 
 use crate::mfa::MfaRequirement;
 use crate::retry::{Idempotency, may_retry};
+use crate::transport::FALLBACK_NOTE;
 
 /// The domain of Tenure's error details.
 pub(crate) const DOMAIN: &str = "tenure";
@@ -221,6 +222,12 @@ impl Error {
         self
     }
 
+    /// Adds that the call used gRPC-Web, and what follows from that.
+    pub(crate) fn with_fallback_note(mut self, consequence: &str) -> Self {
+        self.0.message += &format!(" ({FALLBACK_NOTE}; {consequence})");
+        self
+    }
+
     /// Returns whether the request itself is unacceptable, as opposed to a fault of the cluster.
     pub(crate) fn is_rejection(&self) -> bool {
         matches!(
@@ -272,7 +279,10 @@ impl Error {
             Some((kind, code, applied)) => Self::local(kind, code, cause_chain(status), applied),
             None => Self::from_server(status),
         };
-        if causes(status).any(is_verification_failure) {
+        if matches!(
+            tls_error(status),
+            Some(rustls::Error::InvalidCertificate(_))
+        ) {
             error.0.is_untrusted_certificate = true;
             error.0.message = format!(
                 "failed to verify the server's certificate ({}); check the CA certificate and the \
@@ -388,25 +398,26 @@ pub(crate) fn was_never_sent(status: &Status) -> bool {
     causes(status).any(is_unsent_request_error)
 }
 
-/// Returns whether a call was turned away by the server's GOAWAY.
+/// Returns whether a call, and not the probe before it, was turned away by the server's GOAWAY.
 pub(crate) fn was_rejected_by_go_away(status: &Status) -> bool {
-    causes(status).any(is_go_away)
+    causes(status).any(is_go_away) && !causes(status).any(<dyn StdError>::is::<ConnectError>)
 }
 
-fn causes(status: &Status) -> impl Iterator<Item = &(dyn StdError + 'static)> {
+pub(crate) fn causes(status: &Status) -> impl Iterator<Item = &(dyn StdError + 'static)> {
     std::iter::successors(status.source(), |&error| error.source())
 }
 
-/// Returns whether the TLS handshake rejected the server's certificate. An I/O error does not report
-/// the error that it wraps as its source.
-fn is_verification_failure(error: &(dyn StdError + 'static)) -> bool {
+/// Returns the TLS error that caused `status`, if one did.
+pub(crate) fn tls_error(status: &Status) -> Option<&rustls::Error> {
+    causes(status).find_map(as_tls_error)
+}
+
+/// An I/O error does not report the error that it wraps as its source.
+fn as_tls_error<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a rustls::Error> {
     let io = error.downcast_ref::<std::io::Error>();
     match io.and_then(std::io::Error::get_ref) {
-        Some(wrapped) => is_verification_failure(wrapped),
-        None => matches!(
-            error.downcast_ref(),
-            Some(rustls::Error::InvalidCertificate(_))
-        ),
+        Some(wrapped) => as_tls_error(wrapped),
+        None => error.downcast_ref(),
     }
 }
 
@@ -428,22 +439,38 @@ fn is_go_away(error: &(dyn StdError + 'static)) -> bool {
 /// Joins an error's causes into one line, because tonic's own message is only "transport error".
 fn cause_chain(status: &Status) -> String {
     let mut message = String::new();
-    let mut source = status.source();
-    while let Some(error) = source {
-        let text = error.to_string();
-        if text != "transport error" && !message.contains(&text) {
+    for error in causes(status).filter(|error| !is_wrapper(*error)) {
+        let text = describe(error);
+        if !message.contains(&text) {
             if !message.is_empty() {
                 message.push_str(": ");
             }
             message.push_str(&text);
         }
-        source = error.source();
     }
     if message.is_empty() {
         status.message().to_owned()
     } else {
         message
     }
+}
+
+fn describe(error: &(dyn StdError + 'static)) -> String {
+    // HTTP/2 defines this code as "not processed", but HAProxy also sends it when a server that has
+    // received the request dies.
+    match error.downcast_ref().and_then(h2::Error::reason) {
+        Some(h2::Reason::REFUSED_STREAM) => "the server or a proxy reset the stream".to_owned(),
+        _ => error.to_string(),
+    }
+}
+
+/// Returns whether an error adds nothing to its source. A status would print a debug dump of it.
+fn is_wrapper(error: &(dyn StdError + 'static)) -> bool {
+    error.source().is_some()
+        && (error.is::<Status>()
+            || error.is::<ConnectError>()
+            || error.is::<tonic::transport::Error>()
+            || error.is::<hyper_util::client::legacy::Error>())
 }
 
 #[cfg(test)]

@@ -198,9 +198,9 @@ impl KeepAlive {
         let (responses, address) = self
             .client
             .with_deadline(remaining)
-            .open_stream(limit, |channel, stream_metadata| {
+            .open_stream(limit, |transport, stream_metadata| {
                 let request = stream_metadata.request(ReceiverStream::new(messages));
-                async move { service(channel).keep_alive(request?).await }
+                async move { service(transport).keep_alive(request?).await }
             })
             .await?;
         Ok(OpenStream {

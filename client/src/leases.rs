@@ -3,15 +3,14 @@
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use tenure_proto::v1::{self, lease_service_client::LeaseServiceClient};
-use tonic::transport::Channel;
 
 use crate::{
     call::Client, error::Error, limits::RESPONSE_BYTES_MAX, retry::Idempotency,
-    tokens::try_proto_duration,
+    tokens::try_proto_duration, transport::Transport,
 };
 
-pub(crate) fn service(channel: Channel) -> LeaseServiceClient<Channel> {
-    LeaseServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
+pub(crate) fn service(transport: Transport) -> LeaseServiceClient<Transport> {
+    LeaseServiceClient::new(transport).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
 impl Client {

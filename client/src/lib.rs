@@ -4,7 +4,7 @@
 //! and fails over to the next one if that node is down. A single address may be a load
 //! balancer: the client reconnects when the node behind it cannot serve. Every call returns within its deadline. A
 //! call that may already have been applied is never resent, unless it is read-only or has a request
-//! ID.
+//! ID. Behind a proxy that does not forward HTTP/2, the client falls back to gRPC-Web.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), tenure_client::Error> {
@@ -132,6 +132,7 @@ mod stream;
 mod token_roles;
 mod tokens;
 mod transit;
+mod transport;
 mod watch;
 mod wire;
 mod wrapping;
@@ -156,6 +157,7 @@ pub use session::{AuthMethod, AwsCredential, DatabaseCredential, Handle, Identit
 pub use tenure_proto::MFA_HEADER;
 /// gRPC status codes.
 pub use tonic::Code;
+pub use transport::PROBE_HEADER;
 pub use watch::Watch;
 
 /// The former name of [`Renewable`].

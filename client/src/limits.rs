@@ -74,3 +74,13 @@ pub const RELAY_ATTEMPT_MS: u64 = 10_000;
 pub const RELAY_BYTES_MAX: usize = 1 << 20;
 /// The maximum size of a response.
 pub const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// The time after which a client that uses gRPC-Web tries gRPC again.
+pub const FALLBACK_ROUTE_MS: u64 = 600_000;
+/// The time after which an inconclusive probe of an address is repeated.
+pub const UNCERTAIN_ROUTE_MS: u64 = 1_000;
+/// The time that a gRPC-Web response waits for the end of its body after the trailers.
+pub const BODY_END_WAIT_MS: u64 = 100;
+/// The maximum number of idle HTTP/1.1 connections to one address.
+pub const HTTP1_IDLE_CONNECTIONS_MAX: usize = 32;
+/// The time after which an idle HTTP/1.1 connection is closed.
+pub const HTTP1_IDLE_MS_MAX: u64 = 30_000;

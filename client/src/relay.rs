@@ -3,7 +3,6 @@
 
 use std::{
     collections::HashMap,
-    future::poll_fn,
     pin::Pin,
     sync::{
         Arc, Mutex, PoisonError,
@@ -19,9 +18,7 @@ use http::{
 use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, Full};
 use prost::bytes::{Bytes, BytesMut};
-use tonic::{
-    Code, Status, body::Body, codegen::Service, metadata::MetadataMap, transport::Channel,
-};
+use tonic::{Code, Status, body::Body, metadata::MetadataMap};
 use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::{
@@ -29,6 +26,7 @@ use crate::{
     error::{APPLIED, DOMAIN, Error, was_rejected_by_go_away},
     limits::{RELAY_ATTEMPT_MS, RELAY_BYTES_MAX, SNAPSHOT_DEADLINE_MS},
     retry::Idempotency,
+    transport::{Transport, Unbuffered},
 };
 
 /// The HTTP response header that states whether a failed call may have been applied: "no" or
@@ -112,14 +110,14 @@ impl Client {
         // Save the last error response, to return it if no other node succeeds.
         let last_error_response = Mutex::new(None);
         let attempts = AtomicUsize::new(0);
-        let send = |channel: Channel, call: tonic::Request<()>| {
+        let send = |transport: Transport, call: tonic::Request<()>| {
             attempts.fetch_add(1, Ordering::Relaxed);
             let body = Body::new(Full::new(request.body().clone()));
             let outgoing = build_outgoing_request(request, call.into_parts().0, body);
             let last_error_response = &last_error_response;
             async move {
                 drop(take_from_slot(last_error_response));
-                let relayed = read_response(send_request(channel, outgoing).await?).await?;
+                let relayed = read_response(send_request(transport, outgoing).await?).await?;
                 match error_status(&relayed) {
                     None => Ok(tonic::Response::new(relayed)),
                     Some(status) => {
@@ -155,27 +153,28 @@ impl Client {
         let shared_body = RetryableBody::new(body);
         let last_error_response = Mutex::new(None);
 
-        let send = |channel: Channel, call: tonic::Request<()>| {
+        let send = |transport: Transport, call: tonic::Request<()>| {
             let body = shared_body.for_attempt();
             let head = &head;
             let last_error_response = &last_error_response;
             let client_timeout = client_timeout.clone();
             async move {
                 let Some(body) = body else {
-                    return Err(Status::failed_precondition(
+                    return Err(Status::unavailable(
                         "cannot retry the request because part of its body was already sent",
                     ));
                 };
 
                 drop(take_from_slot(last_error_response));
                 let mut outgoing = build_outgoing_request(head, call.into_parts().0, body);
+                outgoing.extensions_mut().insert(Unbuffered);
                 // A stream is limited by its own client's timeout, not by the attempt's.
                 outgoing.headers_mut().remove(GRPC_TIMEOUT);
                 if let Some(client_timeout) = client_timeout {
                     outgoing.headers_mut().insert(GRPC_TIMEOUT, client_timeout);
                 }
 
-                let response = send_request(channel, outgoing).await?;
+                let response = send_request(transport, outgoing).await?;
                 match error_status_from_head(response.status(), response.headers()) {
                     None => Ok(tonic::Response::new(response)),
                     Some(status) => {
@@ -261,20 +260,17 @@ pub fn remove_connection_headers(headers: &mut HeaderMap) {
 }
 
 async fn send_request(
-    mut channel: Channel,
+    transport: Transport,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
-    let to_status = |error: tonic::transport::Error| Status::from_error(Box::new(error));
-    let ready = poll_fn(|cx| Service::<Request<Body>>::poll_ready(&mut channel, cx));
-    ready.await.map_err(to_status)?;
     let needs_body = matches!(
         *request.method(),
         Method::POST | Method::PUT | Method::PATCH
     ) && !request.body().is_end_stream();
-    channel
-        .call(request)
+    transport
+        .send(request)
         .await
-        .map_err(|error| match to_status(error) {
+        .map_err(|status| match status {
             // A request without a body may already have been started, because its headers may have
             // been sent before the GOAWAY. It must therefore not be reported as never sent.
             status if !needs_body && was_rejected_by_go_away(&status) => {

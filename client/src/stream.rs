@@ -11,11 +11,11 @@ use tonic::{Code, Status, Streaming};
 
 use crate::{
     call::Client,
-    error::Error,
+    error::{Error, ErrorKind},
     limits::WATCH_IDLE_TIMEOUT_MS,
     retry::{AttemptLimit, Idempotency, Round, backoff, may_retry},
     secret::Secret,
-    wire::{decode, encode, ready},
+    wire::{decode, encode, grpc_client},
 };
 
 pub(crate) struct ResumingStream {
@@ -57,6 +57,7 @@ impl ResumingStream {
         let deadline = self.client.deadline();
         let mut retry_cutoff = Instant::now() + deadline;
         let mut failures = 0;
+        let mut may_be_buffered = false;
         let mut round = Round::default();
         let mut open_limit = self.client.attempt_limit();
 
@@ -84,10 +85,13 @@ impl ResumingStream {
                 return Err(error);
             }
 
+            // Failing over discards the connection, and with it what is known about the proxy.
+            may_be_buffered |= self.client.used_fallback(&error);
+
             self.client.fail_over_after(&error);
             let is_slow_to_open = was_opening && error.code() == Code::DeadlineExceeded;
             if !self.retries && !is_slow_to_open {
-                return Err(error);
+                return Err(explain_timeout(error, may_be_buffered));
             }
             round.record(&error, self.client.addresses().count())?;
             if was_opening {
@@ -98,7 +102,10 @@ impl ResumingStream {
             let next = Instant::now() + backoff(failures);
             failures += 1;
             if next >= retry_cutoff {
-                return Err(error.with_time_limit(deadline));
+                return Err(explain_timeout(
+                    error.with_time_limit(deadline),
+                    may_be_buffered,
+                ));
             }
             sleep_until(next).await;
         }
@@ -114,11 +121,11 @@ impl ResumingStream {
         }
         let opened = self
             .client
-            .open_stream(open_limit, |channel, stream_metadata| {
+            .open_stream(open_limit, |transport, stream_metadata| {
                 let request = stream_metadata.request(encode(request));
                 async move {
                     let path = PathAndQuery::from_static(R::METHOD);
-                    let mut grpc = ready(channel).await?;
+                    let mut grpc = grpc_client(transport);
                     grpc.server_streaming(request?, path, BytesCodec).await
                 }
             });
@@ -130,6 +137,14 @@ impl ResumingStream {
         };
         self.open.insert(stream).receive().await
     }
+}
+
+fn explain_timeout(error: Error, may_be_buffered: bool) -> Error {
+    if may_be_buffered && error.kind() == ErrorKind::Deadline {
+        return error.with_fallback_note("a watch needs a proxy that does not buffer responses");
+    }
+
+    error
 }
 
 impl OpenStream {

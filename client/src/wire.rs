@@ -1,4 +1,4 @@
-//! Encodes messages and tokens for gRPC, and sends a request on one channel.
+//! Encodes messages and tokens for gRPC, and sends a request on one transport.
 
 use http::uri::PathAndQuery;
 use prost::{Message, bytes::Bytes};
@@ -7,11 +7,10 @@ use tonic::{
     Response, Status,
     client::Grpc,
     metadata::{Ascii, MetadataValue},
-    transport::Channel,
 };
 use zeroize::Zeroizing;
 
-use crate::{error::Error, limits::RESPONSE_BYTES_MAX, secret::Secret};
+use crate::{error::Error, limits::RESPONSE_BYTES_MAX, secret::Secret, transport::Transport};
 
 /// Encodes a message into a buffer that is zeroized on drop.
 pub(crate) fn encode(message: &impl Message) -> Bytes {
@@ -25,20 +24,19 @@ pub(crate) fn decode<A: Message + Default>(response: Bytes) -> Result<A, Error> 
 
 /// Sends one encoded request.
 pub(crate) async fn unary(
-    channel: Channel,
+    transport: Transport,
     method: &'static str,
     request: tonic::Request<Bytes>,
 ) -> Result<Response<Bytes>, Status> {
     let path = PathAndQuery::from_static(method);
-    ready(channel).await?.unary(request, path, BytesCodec).await
+    grpc_client(transport)
+        .unary(request, path, BytesCodec)
+        .await
 }
 
-/// Waits until the channel accepts a call.
-pub(crate) async fn ready(channel: Channel) -> Result<Grpc<Channel>, Status> {
-    let mut grpc = Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-    let ready = grpc.ready().await;
-    ready.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
-    Ok(grpc)
+/// Returns a gRPC client, which is always ready for a call.
+pub(crate) fn grpc_client(transport: Transport) -> Grpc<Transport> {
+    Grpc::new(transport).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
 /// Returns the `authorization` value for a token. It is marked sensitive, so that the transport

@@ -10,6 +10,7 @@ use tenure_edge::config::{
     ApiUrl, ConfigError, Environment, HostPort, Section, Value, as_bool, as_string, defaults,
 };
 
+use super::address::ServerAddress;
 use super::options::{Options, from_env};
 use super::{keys, override_with};
 use crate::limits::CLUSTER_CALL_MS_MAX;
@@ -18,7 +19,7 @@ use crate::limits::CLUSTER_CALL_MS_MAX;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterConfig {
     /// `address`: one or more URLs, tried in order.
-    pub addresses: Vec<ApiUrl>,
+    pub addresses: Vec<ServerAddress>,
     /// `ca_cert`: a PEM file of CA certificates.
     pub ca_cert: Option<PathBuf>,
     /// `ca_path`: a directory of such files.
@@ -36,7 +37,7 @@ pub struct ClusterConfig {
 /// The cluster settings merged from the files read so far.
 #[derive(Default)]
 pub(super) struct Draft {
-    addresses: Option<Vec<ApiUrl>>,
+    addresses: Option<Vec<ServerAddress>>,
     ca_cert: Option<PathBuf>,
     ca_path: Option<PathBuf>,
     client_cert: Option<PathBuf>,
@@ -144,7 +145,7 @@ impl Draft {
 
         let default_addresses = || {
             let host = HostPort::new("127.0.0.1", defaults::API_PORT);
-            host.map(|host| vec![ApiUrl::new(true, host)])
+            host.map(|host| vec![ServerAddress::Tcp(ApiUrl::new(true, host))])
                 .unwrap_or_default()
         };
         let addresses = overridden
@@ -152,7 +153,7 @@ impl Draft {
             .unwrap_or_else(default_addresses);
 
         match skip_verify {
-            Some(key) if addresses.iter().any(ApiUrl::is_tls) => {
+            Some(key) if addresses.iter().any(ServerAddress::is_tls) => {
                 return Err(ConfigError::Missing {
                     key,
                     problem: "not supported: certificate verification cannot be disabled; set ca_cert to the CA certificate instead",
@@ -167,7 +168,7 @@ impl Draft {
         Ok(ClusterConfig {
             addresses,
             ca_cert: options.ca_cert.clone().or(path("CACERT")?).or(self.ca_cert),
-            ca_path: path("CAPATH")?.or(self.ca_path),
+            ca_path: options.ca_path.clone().or(path("CAPATH")?).or(self.ca_path),
             ca_pem: from_env(env, "CACERT_BYTES", parse_string)?,
             client_identity,
             tls_server_name: tls_server_name
@@ -189,13 +190,13 @@ fn parse_never_retry(value: &Value) -> Result<bool, String> {
     Ok(number < 0)
 }
 
-fn parse_addresses(value: &Value) -> Result<Vec<ApiUrl>, String> {
+fn parse_addresses(value: &Value) -> Result<Vec<ServerAddress>, String> {
     let NodeKind::List(elements, _) = &value.kind else {
         return parse_address_list(&as_string(value)?);
     };
-    let parse_element = |element: &_| -> Result<ApiUrl, String> {
+    let parse_element = |element: &_| -> Result<ServerAddress, String> {
         let element: &tenure_core::hcl::Element = element;
-        ApiUrl::parse(&as_string(&element.node)?)
+        ServerAddress::parse(&as_string(&element.node)?)
     };
     let urls: Vec<_> = elements
         .iter()
@@ -208,9 +209,9 @@ fn parse_addresses(value: &Value) -> Result<Vec<ApiUrl>, String> {
     }
 }
 
-fn parse_address_list(text: &str) -> Result<Vec<ApiUrl>, String> {
+fn parse_address_list(text: &str) -> Result<Vec<ServerAddress>, String> {
     text.split(',')
-        .map(|one| ApiUrl::parse(one.trim()))
+        .map(|one| ServerAddress::parse(one.trim()))
         .collect()
 }
 
@@ -291,6 +292,14 @@ impl ClusterConfig {
         }
         if !ca_bundle.is_empty() {
             builder = builder.ca_pem(ca_bundle);
+        } else if let Some(path) = self.ca_cert.as_ref().or(self.ca_path.as_ref())
+            && self.addresses.iter().any(ServerAddress::is_tls)
+        {
+            // The client would trust the system's CAs instead.
+            return Err(format!(
+                "{}: the CA file or directory is empty",
+                path.display()
+            ));
         }
 
         if let Some((certificate, key)) = &self.client_identity {

@@ -150,7 +150,7 @@ pub const CLUSTER: KeyTable = KeyTable {
             "address",
             ValueType::Text("URL, or a list or comma-separated string of URLs"),
             || "https://127.0.0.1:8200".into(),
-            "Server addresses. If one is unreachable, the agent tries the next.",
+            "Server addresses: `https://`, `http://`, or `unix://` and the path of a socket. If one is unreachable, the agent tries the next.",
         ),
         key(
             "ca_cert",

@@ -2,6 +2,7 @@
 //! parsed by the module that uses it, and assembled here. Loading reads only the configuration
 //! files and opens no socket.
 
+mod address;
 mod cluster;
 pub mod keys;
 mod options;
@@ -18,7 +19,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use tenure_core::hcl::Document;
 use tenure_edge::config::{
-    ApiUrl, ConfigError, Configured, Environment, LogConfig, LogFormat, LogLevel, Section, as_bool,
+    ConfigError, Configured, Environment, LogConfig, LogFormat, LogLevel, Section, as_bool,
     as_string, source,
 };
 
@@ -193,10 +194,10 @@ impl Draft {
         self.template
             .set_command_environment(&cluster.environment());
 
-        let exit_after_auth = options.exit_after_auth
-            || self
-                .exit_after_auth
-                .is_some_and(|configured| configured.value);
+        let exit_after_auth = options
+            .exit_after_auth
+            .or(self.exit_after_auth.map(|configured| configured.value))
+            .unwrap_or_default();
         if exit_after_auth && self.auto_auth.is_none() && self.template.is_empty() {
             return Err(ConfigError::Missing {
                 key: "exit_after_auth",
@@ -205,13 +206,11 @@ impl Draft {
         }
 
         let listeners = self.proxy.addresses();
-        let is_agent_listener = |address: &ApiUrl| {
-            let host_suffix = format!("//{}", address.host_port());
-            listeners
-                .iter()
-                .any(|listener| listener.ends_with(&host_suffix))
-        };
-        if cluster.addresses.iter().any(is_agent_listener) {
+        if cluster
+            .addresses
+            .iter()
+            .any(|address| address.is_among(&listeners))
+        {
             return Err(ConfigError::Missing {
                 key: "vault: address",
                 problem: "is one of this agent's own listeners, so the agent would call itself. \

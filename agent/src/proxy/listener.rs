@@ -5,9 +5,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderMap, Method, Request, Response, header};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
-use tenure_client::{proto, remove_connection_headers};
+use tenure_client::{PROBE_HEADER, Relayed, proto, remove_connection_headers};
 use tenure_edge::listen::{
     Applied, BodyBudget, BoxedService, ClientListener, Edge, HealthListener, ListenError, Methods,
     OperatorMatcher, Protocol, TlsReload, check_namespace, error_status, is_upload, serve_clients,
@@ -29,6 +29,7 @@ use crate::session::Sessions;
 const REQUEST_HEADER: &str = "x-vault-request";
 /// The snapshot endpoint, whose response is streamed.
 const SNAPSHOT: &str = "/v1/sys/storage/raft/snapshot";
+const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 /// Streaming methods of the standard gRPC services.
 const STANDARD_STREAMS: [&str; 3] = [
     "/grpc.health.v1.Health/Watch",
@@ -168,7 +169,7 @@ fn edge(metrics: &Arc<Metrics>) -> Edge {
     for path in STANDARD_STREAMS {
         methods.add_streamed(path);
     }
-    methods.add("/grpc.health.v1.Health/Check");
+    methods.add(HEALTH_CHECK);
     methods.add_patterns(api::PATTERNS.into_iter().chain(["/v1/{path...}"]), |path| {
         api::PATTERNS
             .into_iter()
@@ -224,7 +225,8 @@ impl Gate {
         // either.
         remove_connection_headers(request.headers_mut());
         let protocol = Protocol::from_request(&request);
-        if self.requires_header && !has_request_header(request.headers()) {
+        let is_metrics = protocol == Protocol::Http && request.uri().path() == api::METRICS;
+        if self.requires_header && !is_metrics && !has_request_header(request.headers()) {
             let message = "missing 'X-Vault-Request' header";
             let reason = "MISSING_REQUEST_HEADER";
             let status = error_status(Code::FailedPrecondition, reason, message, Applied::No);
@@ -237,6 +239,10 @@ impl Gate {
             let message = "this listener serves only metrics";
             let status = error_status(Code::Unimplemented, "METRICS_ONLY", message, Applied::No);
             return reply::response(protocol, reply::from_status(protocol, &status));
+        }
+
+        if path == HEALTH_CHECK && request.headers().contains_key(PROBE_HEADER) {
+            return probe_response();
         }
 
         if !is_agent_api && self.is_stream(protocol, &request) {
@@ -262,6 +268,24 @@ impl Gate {
             Protocol::Http => is_upload(request) || request.uri().path() == SNAPSHOT,
         }
     }
+}
+
+/// Returns a successful health check with the status `UNKNOWN`, which is an empty message.
+fn probe_response() -> Response<Body> {
+    let content_type = (
+        header::CONTENT_TYPE,
+        HeaderValue::from_static("application/grpc"),
+    );
+    let ok = (Status::GRPC_STATUS, HeaderValue::from_static("0"));
+
+    let response = Relayed {
+        status: StatusCode::OK,
+        headers: HeaderMap::from_iter([content_type]),
+        body: Bytes::from_static(&[0; 5]),
+        trailers: Some(HeaderMap::from_iter([ok])),
+        rest: None,
+    };
+    response.into_response()
 }
 
 /// As in Vault, the header must appear exactly once, with the value `true`.

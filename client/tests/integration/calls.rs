@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 
 use tenure_client::{Applied, Client, Code, ErrorKind, Health, Peer, Secret, proto};
 use tenure_testing::time_limit;
-use tokio::io::AsyncReadExt;
 use tokio::sync::Notify;
 use tonic::Status;
 
-use crate::fake::{CREDENTIALS, Fake, ROOT, Step, error_status};
+use crate::fake::{CREDENTIALS, Fake, ROOT, RunningFake, Step, error_status};
 
 fn client<I: IntoIterator<Item = String>>(addresses: I) -> Client {
     crate::builder()
@@ -178,25 +177,38 @@ async fn possibly_applied_write_with_a_request_id_is_retried() {
     );
 }
 
-/// Starts a server that closes each connection once a call arrives, and returns its URL.
-async fn disconnecting_server() -> String {
+/// Starts a proxy for `server` that closes each connection once a call has reached the server, and
+/// returns its URL.
+async fn disconnecting_proxy(server: &RunningFake) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
+    let (address, fake) = (server.address, server.fake.clone());
+    fake.state().delay = Some(Duration::from_secs(3_600));
+
     tokio::spawn(async move {
-        while let Ok((mut connection, _)) = listener.accept().await {
-            // This is more than the HTTP/2 preface, settings and window update, so it includes a
-            // call's headers.
-            let mut bytes = [0; 160];
-            let _ = connection.read_exact(&mut bytes).await;
+        while let Ok((mut client, _)) = listener.accept().await {
+            let mut server = tokio::net::TcpStream::connect(address).await.unwrap();
+            tokio::select! {
+                () = next_call(&fake) => {}
+                _ = tokio::io::copy_bidirectional(&mut client, &mut server) => {}
+            }
         }
     });
     url
 }
 
+async fn next_call(fake: &Fake) {
+    let calls = fake.calls().len();
+    while fake.calls().len() == calls {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
 #[tokio::test]
 async fn broken_connection_retries_reads_but_not_writes() {
     let other = Fake::new().serve().await;
-    let client = client([disconnecting_server().await, other.url()]);
+    let broken = Fake::new().serve().await;
+    let client = client([disconnecting_proxy(&broken).await, other.url()]);
     let error = client.create_token(request()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Transport, "{error}");
     assert_eq!(error.applied(), Applied::Maybe);

@@ -11,7 +11,7 @@ use futures_util::{Stream, StreamExt, stream};
 use prost::{Message, bytes::Bytes};
 use tenure_client::{
     Code, KvWatch,
-    proto::{KvEvent, KvServiceWatchRequest, KvServiceWatchResponse},
+    proto::{KvEvent, KvServiceWatchRequest, KvServiceWatchResponse, Rpc},
 };
 use tenure_proto::BytesCodec;
 use tenure_testing::time_limit;
@@ -64,6 +64,10 @@ impl Service<http::Request<Body>> for ScriptedServer {
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let server = self.clone();
         Box::pin(async move {
+            if request.uri().path() != KvServiceWatchRequest::METHOD {
+                return Ok(Status::unimplemented("").into_http());
+            }
+
             Ok(Grpc::new(BytesCodec)
                 .server_streaming(server, request)
                 .await)

@@ -4,8 +4,10 @@
 mod calls;
 #[path = "../fake/mod.rs"]
 mod fake;
+mod fallback;
 mod kv_watch;
 mod mfa;
+mod proxy;
 mod relay;
 mod slow_server;
 

@@ -5,6 +5,7 @@ use std::{
     future::ready,
     io,
     net::{IpAddr, SocketAddr},
+    path::PathBuf,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -23,7 +24,7 @@ use rustls::{ClientConfig, pki_types::ServerName};
 use tenure_url::HttpUrl;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpStream, lookup_host},
+    net::{TcpStream, UnixStream, lookup_host},
     task::JoinSet,
     time::timeout,
 };
@@ -45,6 +46,8 @@ type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 pub(crate) struct Connector {
     pub policy: EgressPolicy,
     pub proxy: Option<Intercept>,
+    /// A socket to connect to instead of the URL's host.
+    pub unix_socket: Option<PathBuf>,
     /// `None` means plain HTTP.
     pub tls: Option<Arc<ClientConfig>>,
     /// The name that the certificate must have, if it is not the URL's host.
@@ -63,6 +66,13 @@ pub(crate) fn resolve(host: String) -> BoxFuture<io::Result<Vec<IpAddr>>> {
 
 impl Connector {
     async fn connect(self, uri: Uri) -> Result<TokioIo<Stream>, BoxError> {
+        if let Some(path) = &self.unix_socket {
+            return Ok(TokioIo::new(Stream {
+                io: Box::new(UnixStream::connect(path).await?),
+                is_proxied: false,
+            }));
+        }
+
         let url = HttpUrl::parse(&uri.to_string())?;
         let tcp = match &self.proxy {
             None => self.connect_directly(&url).await?,

@@ -155,6 +155,7 @@ impl HttpClient {
             },
             tls: url.is_tls().then(tls).transpose()?.map(Arc::new),
             server_name,
+            unix_socket: None,
             ack_timeout: None,
             resolve,
         };
@@ -187,6 +188,24 @@ impl HttpClient {
                 .map_err(|error| format!("invalid client certificate or key: {error}"))
         };
         Self::new(url, EgressPolicy::Unrestricted, tls, server_name)
+    }
+
+    /// Creates a client that sends its requests for `url` to the Unix socket at `path`.
+    pub fn for_unix_socket(url: &HttpUrl, path: &str) -> Self {
+        let connector = Connector {
+            policy: EgressPolicy::Unrestricted,
+            proxy: None,
+            unix_socket: Some(path.into()),
+            tls: None,
+            server_name: None,
+            ack_timeout: None,
+            resolve,
+        };
+
+        Self {
+            name: format!("unix://{path}"),
+            ..Self::with_connector(url, connector)
+        }
     }
 
     fn with_connector(url: &HttpUrl, connector: Connector) -> Self {

@@ -20,7 +20,7 @@ use rustls::{
 /// Verifies a server's certificate chain and name. Like OpenSSL and Go, and unlike rustls, it also
 /// accepts a server that presents one of the trusted CA certificates as its own, which is what
 /// `openssl req -x509` produces. Like Go, it accepts a trusted certificate whatever its issuer.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ServerVerifier {
     standard: Arc<WebPkiServerVerifier>,
     trusted: Vec<CertificateDer<'static>>,

@@ -123,6 +123,23 @@ impl HttpUrl {
     }
 }
 
+/// Returns the path of a `unix://` address, or `None` for any other address.
+///
+/// # Errors
+/// The path names no file, or contains a control character.
+pub fn unix_socket_path(address: &str) -> Result<Option<&str>, &'static str> {
+    let (scheme, path) = address.split_once("://").unwrap_or_default();
+    if !scheme.eq_ignore_ascii_case("unix") {
+        return Ok(None);
+    }
+
+    if path.is_empty() || path.ends_with('/') || path.contains(char::is_control) {
+        return Err("must name a socket, such as unix:///run/tenure.sock");
+    }
+
+    Ok(Some(path))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

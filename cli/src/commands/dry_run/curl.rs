@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use tenure_url::unix_socket_path;
 
 use super::request::{HttpRequest, Operation};
-use crate::{connection::TlsSettings, failure::Failure};
+use crate::{
+    connection::{TlsSettings, UNIX_BASE_URL},
+    failure::Failure,
+};
 
 /// The characters to escape in a query: all but RFC 3986's unreserved ones.
 const QUERY: &AsciiSet = &NON_ALPHANUMERIC
@@ -31,7 +35,10 @@ pub(super) fn render(
     });
 
     let mut base_url = address.to_owned();
-    if let Some(authority) = address.strip_prefix("https://") {
+    if let Ok(Some(path)) = unix_socket_path(address) {
+        command.push_str(&format!(" --unix-socket {}", quote(path)));
+        base_url = UNIX_BASE_URL.to_owned();
+    } else if let Some(authority) = address.strip_prefix("https://") {
         command.push_str(&tls_options(tls)?);
         if let Some(name) = &tls.server_name {
             // curl verifies the name in the URL, so put it there and redirect the connection.

@@ -185,6 +185,7 @@ async fn silent_addresses_do_not_hide_a_working_one() {
         proxy: None,
         tls: None,
         server_name: None,
+        unix_socket: None,
         ack_timeout: None,
         resolve: |_| Box::pin(ready(Ok(vec![SILENT, SILENT, WORKING, WORKING, WORKING]))),
     };
@@ -220,6 +221,7 @@ async fn an_unrestricted_client_leaves_name_resolution_to_its_proxy() {
         proxy: proxy.unwrap(),
         tls: None,
         server_name: None,
+        unix_socket: None,
         ack_timeout: None,
         resolve: |host| panic!("{host} was resolved"),
     };
@@ -241,6 +243,7 @@ async fn send_through(address: &str, url: &str, tls: Option<ClientConfig>) -> u1
         proxy: Some(proxy_for(&parsed, env).unwrap().unwrap()),
         tls: tls.map(Arc::new),
         server_name: None,
+        unix_socket: None,
         ack_timeout: None,
         resolve: |_| Box::pin(ready(Err(io::ErrorKind::NotFound.into()))),
     };

@@ -1,0 +1,180 @@
+//! Carries requests to one address: as gRPC if possible, and as gRPC-Web through a proxy that does
+//! not forward HTTP/2. Callers see gRPC either way. No request is sent twice here.
+
+mod failure;
+mod frames;
+mod grpc_web;
+mod http1;
+mod negotiate;
+mod response;
+
+use std::{
+    future::poll_fn,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::{Context, Poll},
+};
+
+use futures_util::future::BoxFuture;
+use http::{HeaderMap, Request, Response, header::CONTENT_TYPE};
+use tonic::{
+    Status,
+    body::Body,
+    codegen::Service,
+    transport::{Channel, Endpoint},
+};
+
+pub(crate) use failure::{FALLBACK_NOTE, is_transport_failure};
+pub(crate) use grpc_web::Unbuffered;
+use http1::Http1Client;
+pub(crate) use http1::Http1Endpoint;
+pub use negotiate::PROBE_HEADER;
+use negotiate::{Framing, HttpVersion, Route};
+
+/// The client's user agent.
+pub(crate) const USER_AGENT: &str = concat!("tenure-client/", env!("CARGO_PKG_VERSION"));
+
+const GRPC: &str = "application/grpc";
+
+/// How to connect to one address.
+pub(crate) struct Endpoints {
+    pub(crate) http2: Endpoint,
+    /// `None` for a Unix socket.
+    pub(crate) http1: Option<Http1Endpoint>,
+}
+
+/// The connections to one address. Clones share them.
+#[derive(Clone)]
+pub(crate) struct Transport(Arc<Shared>);
+
+struct Shared {
+    http2: Channel,
+    http1: Option<Http1Client>,
+    route: Mutex<Option<Route>>,
+    /// Makes concurrent calls share one negotiation.
+    negotiation: tokio::sync::Mutex<()>,
+}
+
+impl Transport {
+    /// Creates a transport that connects on first use. Must be called within a Tokio runtime.
+    pub(crate) fn new(endpoints: &Endpoints) -> Self {
+        Self(Arc::new(Shared {
+            http2: endpoints.http2.connect_lazy(),
+            http1: endpoints.http1.as_ref().map(Http1Endpoint::client),
+            route: Mutex::default(),
+            negotiation: tokio::sync::Mutex::default(),
+        }))
+    }
+
+    /// Sends a gRPC or HTTP request.
+    pub(crate) async fn send(self, request: Request<Body>) -> Result<Response<Body>, Status> {
+        let route = self.route().await?;
+        if !is_grpc(request.headers()) {
+            let response = self.send_over(route.version, request).await;
+            let response = response.and_then(response::check_http);
+            return response.inspect_err(|_| self.forget_route());
+        }
+
+        let (response, is_fallback) = match route.framing {
+            Framing::Grpc => (self.send_grpc(request).await, false),
+            Framing::GrpcWeb => {
+                let sending = Box::pin(self.send_grpc_web(route.version, request));
+                (sending.await, true)
+            }
+            Framing::Unsupported(cause) => return Err(failure::not_sent(cause)),
+        };
+
+        response::monitor(response, self, is_fallback)
+    }
+
+    /// Checks that the connection still works. A failure is reported as a request that was not sent.
+    pub(crate) async fn check(&self) -> Result<(), Status> {
+        // Without a route, the next request starts with a probe anyway.
+        let Some(route) = self.current_route() else {
+            return Ok(());
+        };
+
+        let probed = Box::pin(self.probe_route(&route)).await;
+        probed
+            .inspect_err(|_| self.forget_route())
+            .map_err(failure::not_sent)
+    }
+
+    /// Returns whether calls are sent as gRPC-Web.
+    pub(crate) fn is_fallback(&self) -> bool {
+        let route = self.route_slot();
+        matches!(&*route, Some(route) if matches!(route.framing, Framing::GrpcWeb))
+    }
+
+    async fn route(&self) -> Result<Route, Status> {
+        if let Some(route) = self.current_route() {
+            return Ok(route);
+        }
+
+        let _negotiating = self.0.negotiation.lock().await;
+        if let Some(route) = self.current_route() {
+            return Ok(route);
+        }
+
+        let route = Box::pin(self.negotiate()).await;
+        let route = route.map_err(failure::not_sent)?;
+        *self.route_slot() = Some(route.clone());
+        Ok(route)
+    }
+
+    fn current_route(&self) -> Option<Route> {
+        self.route_slot().clone().filter(Route::is_current)
+    }
+
+    /// Makes the next request start with a probe, because the proxy may be down or have changed.
+    fn forget_route(&self) {
+        *self.route_slot() = None;
+    }
+
+    fn route_slot(&self) -> MutexGuard<'_, Option<Route>> {
+        self.0.route.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn send_grpc(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
+        response::check_grpc(self.send_over(HttpVersion::Two, request).await?)
+    }
+
+    async fn send_over(
+        &self,
+        version: HttpVersion,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, Status> {
+        if let (HttpVersion::One, Some(client)) = (version, &self.0.http1) {
+            return client.send(request).await;
+        }
+
+        let mut channel = self.0.http2.clone();
+        let ready = poll_fn(|cx| Service::<Request<Body>>::poll_ready(&mut channel, cx));
+        ready.await.map_err(failure::not_sent)?;
+
+        channel.call(request).await.map_err(failure::interrupted)
+    }
+}
+
+impl Service<Request<Body>> for Transport {
+    type Response = Response<Body>;
+    type Error = Status;
+    type Future = BoxFuture<'static, Result<Response<Body>, Status>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        Box::pin(self.clone().send(request))
+    }
+}
+
+/// Returns whether the content type is gRPC or gRPC-Web.
+fn is_grpc(headers: &HeaderMap) -> bool {
+    has_content_type(headers, GRPC)
+}
+
+fn has_content_type(headers: &HeaderMap, prefix: &str) -> bool {
+    let content_type = headers.get(CONTENT_TYPE);
+    content_type.is_some_and(|value| value.as_bytes().starts_with(prefix.as_bytes()))
+}
