@@ -22,6 +22,7 @@ var (
 	ErrRateLimited      = errors.New("tenure: a rate limit was exceeded")
 	ErrUnavailable      = errors.New("tenure: no node could serve the call")
 	ErrUntrustedServer  = errors.New("tenure: the server's certificate failed verification")
+	ErrHTTP2Required    = errors.New("tenure: a proxy does not carry HTTP/2 from the client to the server")
 	ErrExpired          = errors.New("tenure: the credential has expired or was revoked")
 	ErrClosed           = errors.New("tenure: the client, session, handle or watch is closed")
 )
@@ -47,9 +48,12 @@ type Error struct {
 	// MFARequirement is set if the error matches [ErrMFARequired].
 	MFARequirement *MFARequirement
 
-	cause     error
-	untrusted bool
-	status    *status.Status
+	cause  error
+	status *status.Status
+	// misconfiguration is ErrUntrustedServer or ErrHTTP2Required if retrying this address cannot help.
+	misconfiguration error
+	// suggestsHTTP1 is set if a proxy without HTTP/2 causes this error. A health check confirms that.
+	suggestsHTTP1 bool
 }
 
 func (e *Error) Error() string {
@@ -89,9 +93,9 @@ func (e *Error) Is(target error) bool {
 	case ErrRateLimited:
 		return e.Reason == "RATE_LIMITED"
 	case ErrUnavailable:
-		return e.Code == codes.Unavailable && !e.untrusted
-	case ErrUntrustedServer:
-		return e.untrusted
+		return e.Code == codes.Unavailable && e.misconfiguration == nil
+	case ErrUntrustedServer, ErrHTTP2Required:
+		return e.misconfiguration == target
 	case context.DeadlineExceeded:
 		return e.Code == codes.DeadlineExceeded
 	}
@@ -115,7 +119,7 @@ func IsTransient(err error) bool {
 	}
 	switch e.Code {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.ResourceExhausted, codes.Aborted:
-		return !e.untrusted && e.Reason != "QUOTA_EXCEEDED" && e.Reason != "MESSAGE_TOO_LARGE"
+		return e.misconfiguration == nil && e.Reason != "QUOTA_EXCEEDED" && e.Reason != "MESSAGE_TOO_LARGE"
 	}
 	return false
 }
@@ -153,10 +157,7 @@ func fromStatus(err error, address string) *Error {
 	if applied, ok := e.Metadata["applied"]; ok {
 		e.MaybeApplied = applied != "no"
 	}
-	// A proxy reports a broken stream as CANCELLED, and so does a connection that was replaced.
-	if e.Code == codes.Canceled && e.Reason == "" {
-		e.Code, e.status = codes.Unavailable, nil
-	}
+	e.explainProxyFailure()
 	return e
 }
 

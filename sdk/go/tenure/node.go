@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
@@ -31,6 +32,10 @@ type node struct {
 	// untrusted is why the last handshake failed to verify the server, if it did. grpc-go reports
 	// only a message.
 	untrusted atomic.Pointer[error]
+	// lacksHTTP2 is set if the peer of the last connection responded in another protocol.
+	lacksHTTP2 atomic.Bool
+	// responsive is set if the node has responded to a health check since its last failure.
+	responsive atomic.Bool
 
 	mu     sync.Mutex
 	conn   *grpc.ClientConn
@@ -95,8 +100,14 @@ func (n *node) dial(ctx context.Context, _ string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", n.hostPort)
 	if err != nil {
 		n.untrusted.Store(nil)
+		n.lacksHTTP2.Store(false)
+		return nil, err
 	}
-	return conn, err
+
+	if n.usesTLS {
+		return conn, nil
+	}
+	return &prefaceConn{Conn: conn, node: n}, nil
 }
 
 // detach returns the connection, if any, for the caller to close. Unless this is final, the next
@@ -111,11 +122,32 @@ func (n *node) detach(final bool) *grpc.ClientConn {
 
 // probe returns an error that is safe to retry unless the node responds to a health check.
 func (n *node) probe(ctx context.Context, conn *grpc.ClientConn) *Error {
+	// An agent responds to such a check itself, so that its cache is usable while the cluster is down.
+	ctx = metadata.AppendToOutgoingContext(ctx, "x-tenure-probe", "true")
 	err := n.convert(conn.Invoke(ctx, "/grpc.health.v1.Health/Check", &emptypb.Empty{}, &emptypb.Empty{}), false)
+	if err != nil && err.suggestsHTTP1 {
+		err.requireHTTP2()
+	}
 	if err != nil && (err.Code == codes.Unavailable || err.Code == codes.DeadlineExceeded) {
 		return err
 	}
+
 	// Any other error is a response.
+	n.responsive.Store(true)
+	return nil
+}
+
+// probeUnlessResponsive probes a node that is new or has failed. A proxy without HTTP/2 would
+// deliver a write but lose its result, and might buffer a stream forever.
+func (n *node) probeUnlessResponsive(ctx context.Context, conn *grpc.ClientConn) *Error {
+	if n.responsive.Load() {
+		return nil
+	}
+
+	// An error with a reason is from Tenure, such as an older agent that may have the response cached.
+	if err := n.probe(ctx, conn); err != nil && err.Reason == "" {
+		return err
+	}
 	return nil
 }
 
@@ -126,10 +158,17 @@ func (n *node) convert(err error, sent bool) *Error {
 	}
 	e := fromStatus(err, n.address)
 	e.MaybeApplied = e.MaybeApplied && sent
-	if cause := n.untrusted.Load(); cause != nil && !sent && e.Code == codes.Unavailable && e.Reason == "" {
-		e.untrusted, e.cause, e.status = true, *cause, nil
+	if sent || e.Code != codes.Unavailable || e.Reason != "" {
+		return e
+	}
+
+	if cause := n.untrusted.Load(); cause != nil {
+		e.misconfiguration, e.cause, e.status = ErrUntrustedServer, *cause, nil
 		e.Message = fmt.Sprintf("failed to verify the server's certificate: %v; check the address and "+
 			"the CA certificate (TENURE_CACERT)", *cause)
+	} else if n.lacksHTTP2.Load() || alpnFailure.MatchString(e.Message) {
+		e.requireHTTP2()
+		e.Message = "the address does not accept HTTP/2, so it is probably an HTTP/1.1 proxy: " + http2Advice
 	}
 	return e
 }
@@ -157,5 +196,8 @@ func (h handshaker) ClientHandshake(ctx context.Context, authority string, raw n
 	} else {
 		h.node.untrusted.Store(nil)
 	}
-	return conn, info, err
+	if err != nil {
+		return nil, nil, err
+	}
+	return &prefaceConn{Conn: conn, node: h.node}, info, nil
 }

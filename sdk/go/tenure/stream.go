@@ -80,6 +80,10 @@ func (s *resumingStream) receive(request, response proto.Message) (first bool, e
 	defer cancel()
 	return true, s.client.authenticated(ctx, true, func(token Secret) error {
 		return s.client.transport.retry(ctx, true, func(attempt context.Context, n *node, conn *grpc.ClientConn) *Error {
+			if err := n.probeUnlessResponsive(s.client.transport.outgoing(attempt, Secret{}), conn); err != nil {
+				return err
+			}
+
 			s.node = n
 			return n.convert(s.open(attempt, conn, token, request, response), false)
 		})

@@ -100,12 +100,21 @@ func (t *transport) invoke(ctx context.Context, token Secret, c *call) error {
 				return err
 			}
 			attempt = ctx
+		} else if err := n.probeUnlessResponsive(attempt, conn); err != nil {
+			return err
 		}
+
 		var server peer.Peer
 		var header, trailer metadata.MD
 		options := append([]grpc.CallOption{grpc.Peer(&server), grpc.Header(&header), grpc.Trailer(&trailer)}, c.options...)
+		if !c.idempotent {
+			// grpc-go resends a buffered request after REFUSED_STREAM. HAProxy also sends that code
+			// if the node failed after it had received the request.
+			options = append(options, grpc.MaxRetryRPCBufferSize(0))
+		}
+
 		failure := conn.Invoke(attempt, c.method, c.request, c.reply, options...)
-		err := n.convert(failure, server.Addr != nil)
+		err := n.convert(failure, server.Addr != nil && !isExcludedByGoAway(failure))
 		if err == nil {
 			err = c.checkResult(header, n.address)
 		}
@@ -124,8 +133,8 @@ func (t *transport) retry(ctx context.Context, repeatable bool, send func(contex
 		delays    = backoff{firstBackoff}
 		applied   bool
 		responded bool
-		// The last error that names a cause, and a verification failure in this round.
-		last, untrusted *Error
+		// The last error that names a cause, and a misconfigured address in this round.
+		last, misconfigured *Error
 	)
 	fail := func(err *Error) error {
 		// A rejected retry does not undo an earlier attempt.
@@ -156,8 +165,8 @@ func (t *transport) retry(ctx context.Context, repeatable bool, send func(contex
 				t.failOver(n)
 			}
 			return fail(explain(ctx, last))
-		case err.untrusted:
-			untrusted = err
+		case err.misconfiguration != nil:
+			misconfigured = err
 		case !err.mayRetry():
 			return fail(err)
 		case err.Code == codes.DeadlineExceeded:
@@ -174,10 +183,10 @@ func (t *transport) retry(ctx context.Context, repeatable bool, send func(contex
 		if count%len(t.nodes) != 0 {
 			continue
 		}
-		if untrusted != nil && !responded {
-			return fail(untrusted)
+		if misconfigured != nil && !responded {
+			return fail(misconfigured)
 		}
-		untrusted, responded = nil, false
+		misconfigured, responded = nil, false
 		if !sleep(ctx, delays.next(maxBackoff), t.scope.ctx.Done()) {
 			return fail(explain(ctx, last))
 		}
@@ -195,6 +204,7 @@ func explain(ctx context.Context, last *Error) *Error {
 
 // failOver moves to the next node, unless another goroutine already has.
 func (t *transport) failOver(failed *node) {
+	failed.responsive.Store(false)
 	if index := t.preferred.Load(); t.nodes[index] == failed {
 		t.preferred.CompareAndSwap(index, (index+1)%int32(len(t.nodes)))
 	}

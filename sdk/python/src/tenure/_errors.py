@@ -12,6 +12,7 @@ from google.rpc import error_details_pb2, status_pb2
 from grpc import StatusCode
 
 from ._mfa import MfaRequirement, parse_requirement
+from ._proxy import ProxyFailure, diagnose
 
 # The error metadata that holds a login's MFA requirement as JSON.
 _MFA_REQUIREMENT = "mfa_requirement"
@@ -100,6 +101,14 @@ class UnavailableError(TenureError):
 
 class UntrustedServerError(UnavailableError):
     """No node responded, and a server's certificate failed verification. It is not transient."""
+
+    @property
+    def is_transient(self) -> bool:
+        return False
+
+
+class Http2RequiredError(UnavailableError):
+    """No node responded, and a proxy does not carry HTTP/2 end to end. It is not transient."""
 
     @property
     def is_transient(self) -> bool:
@@ -195,15 +204,15 @@ _BY_CODE: dict[StatusCode, type[TenureError]] = {
 }
 
 
-def from_rpc_error(failure: grpc.RpcError, address: str) -> TenureError:
-    """Converts a status from the server or from the transport."""
+def from_rpc_error(failure: grpc.RpcError, address: str, is_probe: bool = False) -> TenureError:
+    """Converts a status from the server or from the transport. A probe is a health check."""
     assert isinstance(failure, grpc.Call)
     trailers: dict[str, str | bytes] = dict(failure.trailing_metadata() or ())
     info, retry = _parse_details(trailers.get("grpc-status-details-bin"))
+    if not info.reason and (proxy_failure := diagnose(failure)):
+        return _from_proxy(proxy_failure, address, is_probe)
+
     code = failure.code()
-    # A proxy reports a broken stream as CANCELLED.
-    if code == StatusCode.CANCELLED and not info.reason:
-        code = StatusCode.UNAVAILABLE
     is_unreachable = code == StatusCode.UNAVAILABLE and not info.reason
     if is_unreachable and (found := _VERIFICATION_FAILURE.search(failure.details() or "")):
         return _untrusted(found, address)
@@ -230,6 +239,17 @@ def _create_error(message: str, code: StatusCode, info: error_details_pb2.ErrorI
 
     kind = _BY_REASON.get(info.reason) or _BY_CODE.get(code, TenureError)
     return kind(message, code)
+
+
+def _from_proxy(failure: ProxyFailure, address: str, is_probe: bool) -> TenureError:
+    # A single broken response is no proof. The health check that precedes the next attempt is.
+    if is_probe and failure.suggests_http1:
+        error: TenureError = Http2RequiredError(failure.message, StatusCode.UNAVAILABLE)
+    else:
+        error = _BY_CODE.get(failure.code, TenureError)(failure.message, failure.code)
+
+    error.address = address
+    return error
 
 
 def _untrusted(found: re.Match[str], address: str) -> UntrustedServerError:

@@ -13,7 +13,7 @@ from grpc import StatusCode
 from ._caller import Caller
 from ._errors import ClosedError, InvalidTokenError, TenureError, UnavailableError, from_rpc_error
 from ._runtime import BLOCKING, Signal, run
-from ._transport import Backoff, M, TrustCheck, may_retry
+from ._transport import Backoff, M, MisconfigurationCheck, may_retry
 
 if TYPE_CHECKING:
     from ._login import Login, LoginWorker
@@ -42,14 +42,14 @@ class ResumingStream(Generic[M]):
         """
         caller, session = self._caller, self._caller.session
         deadline, backoff = time.monotonic() + caller.timeout, Backoff()
-        trust = TrustCheck(len(caller.transport.nodes))
+        misconfiguration = MisconfigurationCheck(len(caller.transport.nodes))
         may_log_in = session is not None and session.can_log_in
         while True:
             is_first = self._call is None
             if is_first and session is not None:
                 self._login = self._wait_for_login(session, deadline)
             try:
-                return self._response_type.FromString(self._receive(request)), is_first
+                return self._response_type.FromString(self._receive(request, deadline)), is_first
             except TenureError as error:
                 self._call = None
                 self._check_open()
@@ -66,7 +66,7 @@ class ResumingStream(Generic[M]):
                 caller.transport.fail_over(self._node)
                 delay = backoff.next()
                 is_last = time.monotonic() + delay >= deadline
-                trust.record(error, is_last)
+                misconfiguration.record(error, is_last)
                 if is_last:
                     raise
                 with caller.transport.reconnecting():
@@ -93,11 +93,11 @@ class ResumingStream(Generic[M]):
         if self._closed.is_set():
             raise ClosedError("the watch has been closed")
 
-    def _receive(self, request: Message) -> bytes:
+    def _receive(self, request: Message, deadline: float) -> bytes:
         self._check_open()
         try:
             if self._call is None:
-                self._open(request)
+                self._open(request, deadline)
             message: bytes | None = next(self._call, None)
         except grpc.RpcError as failure:
             raise from_rpc_error(failure, self._node.address) from None
@@ -110,11 +110,15 @@ class ResumingStream(Generic[M]):
             raise UnavailableError("the server closed the stream", StatusCode.UNAVAILABLE)
         return message
 
-    def _open(self, request: Message) -> None:
+    def _open(self, request: Message, deadline: float) -> None:
         transport = self._caller.transport
         token = self._login.info.token if self._login else self._caller.token
         self._node = transport.preferred()
         transport.update_channel(self._node)
+        if not self._node.is_responsive:
+            # A proxy without HTTP/2 might buffer the stream forever.
+            run(transport.probe(BLOCKING, self._node, deadline))
+
         channel = self._channel = self._node.channel
         method: grpc.UnaryStreamMultiCallable[bytes, bytes] = channel.unary_stream(self._path)
         self._call = method(request.SerializeToString(), metadata=transport.metadata(token))

@@ -28,6 +28,7 @@ from ._errors import (
     ClosedError,
     ConfigError,
     DeadlineExceededError,
+    Http2RequiredError,
     TenureError,
     UnavailableError,
     UntrustedServerError,
@@ -45,6 +46,8 @@ ATTEMPT_TIMEOUT_S = 3.0
 _BACKOFF_FIRST_S = 0.025
 _BACKOFF_MAX_S = 1.0
 _HEALTH_CHECK = "/grpc.health.v1.Health/Check"
+# Errors after which only another address can help.
+_MISCONFIGURATIONS = (UntrustedServerError, Http2RequiredError)
 # Generic calls accept no request ID under these paths.
 _SYSTEM = ("sys/", "auth/")
 # The methods whose response always has content.
@@ -167,7 +170,8 @@ class Transport:
 
     async def call(self, runtime: Runtime, call: Call, token: Secret | None) -> bytes:
         """Makes a unary call, retrying until it succeeds, fails permanently or times out."""
-        metadata, backoff, trust = self.metadata(token), Backoff(), TrustCheck(len(self.nodes))
+        metadata, backoff = self.metadata(token), Backoff()
+        misconfiguration = MisconfigurationCheck(len(self.nodes))
         first, attempts, maybe_applied = self._preferred, 0, False
         attempt_timeout = ATTEMPT_TIMEOUT_S if call.is_repeatable else math.inf
         while True:
@@ -176,7 +180,7 @@ class Transport:
                 self.update_channel(node)
                 # gRPC does not report whether a failed call was ever sent.
                 if not (call.is_repeatable and node.is_responsive):
-                    await self._connect(runtime, node, call.deadline)
+                    await self.probe(runtime, node, call.deadline)
                 limit = min(call.deadline - time.monotonic(), attempt_timeout)
                 reply = await self._send(runtime, node, call.path, call.message, metadata, limit)
             except TenureError as error:
@@ -193,7 +197,7 @@ class Transport:
                 # Try the next address immediately, and back off only after a full round.
                 delay = 0 if attempts % len(self.nodes) else backoff.next()
                 is_last = not can_resend or time.monotonic() + delay >= call.deadline
-                trust.record(error, is_last)
+                misconfiguration.record(error, is_last)
                 if is_last:
                     raise with_time_limit(error, call.timeout) from None
                 if delay:
@@ -204,11 +208,13 @@ class Transport:
                 self._preferred = (first + attempts) % len(self.nodes)
                 return call.result(reply, node.address)
 
-    async def _connect(self, runtime: Runtime, node: Node, deadline: float) -> None:
+    async def probe(self, runtime: Runtime, node: Node, deadline: float) -> None:
         """Raises an error that is safe to retry unless the node responds to a health check."""
         limit = min(deadline - time.monotonic(), ATTEMPT_TIMEOUT_S)
+        # An agent responds to such a check itself, so its cache works while the cluster is down.
+        metadata = (*self.metadata(None), ("x-tenure-probe", "true"))
         try:
-            await self._send(runtime, node, _HEALTH_CHECK, b"", self.metadata(None), limit)
+            await self._send(runtime, node, _HEALTH_CHECK, b"", metadata, limit)
         except (UnavailableError, DeadlineExceededError) as error:
             error.maybe_applied = False
             raise
@@ -229,7 +235,7 @@ class Transport:
         try:
             return await runtime.send(node.channel, path, message, metadata, timeout)
         except grpc.RpcError as failure:
-            raise from_rpc_error(failure, node.address) from None
+            raise from_rpc_error(failure, node.address, path == _HEALTH_CHECK) from None
         except ValueError:
             # Another thread closed the channel.
             self.check_open()
@@ -279,19 +285,19 @@ class Call:
         raise error
 
 
-class TrustCheck:
-    """Ends the retries once no address has responded, and a certificate failed verification."""
+class MisconfigurationCheck:
+    """Ends the retries once no address has responded, and one is untrusted or lacks HTTP/2."""
 
     def __init__(self, addresses: int) -> None:
         self._round: deque[TenureError] = deque(maxlen=addresses)
 
     def record(self, error: TenureError, is_last: bool) -> None:
-        """Raises the verification failure if this attempt ends such a round, or the whole call."""
+        """Raises that address's error if this attempt ends such a round, or the whole call."""
         self._round.append(error)
         is_complete = is_last or len(self._round) == self._round.maxlen
         if is_complete and not any(failure.reason for failure in self._round):
             for failure in self._round:
-                if isinstance(failure, UntrustedServerError):
+                if isinstance(failure, _MISCONFIGURATIONS):
                     failure.maybe_applied = error.maybe_applied
                     raise failure from None
 
@@ -300,7 +306,7 @@ def may_retry(error: TenureError) -> bool:
     """Returns whether another attempt may help at once. It does not against a rate limit."""
     if error.code == StatusCode.RESOURCE_EXHAUSTED and error.reason in (None, "RATE_LIMITED"):
         return False
-    return error.is_transient or isinstance(error, UntrustedServerError)
+    return error.is_transient or isinstance(error, _MISCONFIGURATIONS)
 
 
 def with_time_limit(error: TenureError, timeout: float) -> TenureError:

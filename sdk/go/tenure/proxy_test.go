@@ -1,0 +1,97 @@
+package tenure
+
+import (
+	"crypto/tls"
+	"encoding/pem"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+)
+
+// proxyClient returns a client of a TLS proxy that offers these ALPN protocols.
+func proxyClient(t *testing.T, handler http.HandlerFunc, protocols ...string) *Client {
+	server := httptest.NewUnstartedServer(handler)
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.TLS = &tls.Config{NextProtos: append([]string{}, protocols...)}
+	server.StartTLS()
+	t.Cleanup(server.Close)
+
+	caFile := filepath.Join(t.TempDir(), "ca.crt")
+	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	expect(t, os.WriteFile(caFile, certificate, 0o600), nil)
+
+	return newClient(t, server.URL, WithCAFile(caFile))
+}
+
+func respondWithoutTrailers(w http.ResponseWriter, r *http.Request) {
+	_, _ = io.Copy(io.Discard, r.Body)
+	w.Header().Set("Content-Type", "application/grpc")
+	_, _ = w.Write(make([]byte, 5))
+	w.(http.Flusher).Flush()
+}
+
+func respondWithStatus(code int) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		http.Error(w, "the proxy's own page", code)
+	}
+}
+
+func TestProxyWithoutHTTP2(t *testing.T) {
+	plaintext := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(plaintext.Close)
+
+	for name, client := range map[string]*Client{
+		"plaintext":       newClient(t, plaintext.URL),
+		"no ALPN":         proxyClient(t, http.NotFound),
+		"only HTTP/1.1":   proxyClient(t, http.NotFound, "http/1.1"),
+		"no trailers":     proxyClient(t, respondWithoutTrailers, "h2"),
+		"rejects version": proxyClient(t, respondWithStatus(505), "h2"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			err := errorOf(client.RenewSelf(ctx, 0))
+
+			expectError(t, err, ErrHTTP2Required)
+			expectMessage(t, err, "HTTP/2")
+			expect(t, IsTransient(err), false)
+			expect(t, maybeApplied(err), false)
+		})
+	}
+}
+
+func TestProxyFailureLeavesTheOutcomeUnknown(t *testing.T) {
+	for name, fail := range map[string]http.HandlerFunc{
+		"502":         respondWithStatus(502),
+		"503":         respondWithStatus(503),
+		"504":         respondWithStatus(504),
+		"no trailers": respondWithoutTrailers,
+		"reset":       func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+	} {
+		fail := fail
+		t.Run(name, func(t *testing.T) {
+			var logins atomic.Int32
+			client := proxyClient(t, func(w http.ResponseWriter, r *http.Request) {
+				if strings.HasPrefix(r.URL.Path, "/grpc.health.") {
+					respondWithoutTrailers(w, r)
+					w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
+					return
+				}
+
+				logins.Add(1)
+				fail(w, r)
+			}, "h2")
+
+			err := errorOf(client.NewSession(ctx, AppRole("role", "secret")))
+
+			expectError(t, err, ErrUnavailable)
+			expect(t, maybeApplied(err), true)
+			expect(t, logins.Load(), 1)
+		})
+	}
+}
