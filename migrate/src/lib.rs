@@ -26,6 +26,7 @@ mod kv;
 mod kv_plan;
 mod ldap;
 mod leftovers;
+mod lost_access;
 mod mfa;
 mod migration;
 mod migrator;

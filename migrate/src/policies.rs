@@ -14,6 +14,7 @@ use crate::{
     compare::{Fields, is_set, text},
     error::{Error, Result},
     id_map::id_variables,
+    lost_access::{self, MountPaths},
     migration::Migration,
     mounts::Mount,
     record::Record,
@@ -63,10 +64,31 @@ pub(crate) async fn copy(migration: &Migration, mounts: &[Mount]) {
         _ => true,
     });
 
+    let mounts = MountPaths {
+        auth: mounts
+            .iter()
+            .filter_map(|mount| mount.path.strip_prefix("auth/"))
+            .collect(),
+        aws: mounts
+            .iter()
+            .filter(|mount| mount.backend == "aws" && !mount.path.starts_with("auth/"))
+            .map(|mount| mount.path.as_str())
+            .collect(),
+        versioned_kv: mounts
+            .iter()
+            .filter(|mount| mount.is_versioned)
+            .map(|mount| mount.path.as_str())
+            .collect(),
+    };
+
     let copy_one = async |name: &String| {
         let path = format!("{ACL}{name}");
         migration
-            .copy(Kind::Policies, &path, copy_acl(migration, name, &path))
+            .copy(
+                Kind::Policies,
+                &path,
+                copy_acl(migration, name, &path, &mounts),
+            )
             .await;
     };
     migration.for_each(ACL, &names, copy_one).await;
@@ -88,7 +110,12 @@ pub(crate) async fn copy(migration: &Migration, mounts: &[Mount]) {
         .await;
 }
 
-async fn copy_acl(migration: &Migration, name: &str, path: &str) -> Result<Outcome> {
+async fn copy_acl(
+    migration: &Migration,
+    name: &str,
+    path: &str,
+    mounts: &MountPaths<'_>,
+) -> Result<Outcome> {
     let source = migration.source.fields(path).await?;
     let mut rewritten = migration.ids.borrow().rewrite(text(&source, "policy"));
     if name == "default" {
@@ -124,6 +151,10 @@ async fn copy_acl(migration: &Migration, name: &str, path: &str) -> Result<Outco
     if name != "default" {
         report_rules(migration, path, &parsed);
     }
+    if !migration.source.is_tenure {
+        report_lost_access(migration, name, &rewritten.text, mounts);
+    }
+
     for variable in id_variables(text(&source, "policy")) {
         migration.differs(
             path,
@@ -174,13 +205,38 @@ fn is_unmodified_default(text: &str) -> bool {
         && differences.all(|rule| SERVER_SPECIFIC_RULES.contains(&rule.as_str()))
 }
 
-/// Reports the rules that Tenure accepts, but that grant less than on the source.
+/// Reports the requests that a policy allows only on the source.
+fn report_lost_access(migration: &Migration, name: &str, text: &str, mounts: &MountPaths<'_>) {
+    let path = format!("{ACL}{name}");
+
+    match lost_access::find(name, text, mounts) {
+        Ok(losses) => {
+            for loss in losses {
+                migration.differs(&path, &loss.problem, &loss.remedy);
+            }
+        }
+        Err(error) => migration.differs(
+            &path,
+            &format!("It allows less in Tenure, and no valid rules were found for that: {error}."),
+            "Compare it with the stricter paths in docs/reference/compatibility.md.",
+        ),
+    }
+}
+
+/// Reports the rules that match other names or events than on the source.
 fn report_rules(migration: &Migration, path: &str, policy: &Policy) {
     let acl = Acl::compile(&[policy], None, UnixMillis::default());
     for rule in acl.effective_rules().unwrap_or_default() {
-        if let Some((problem, remedy)) = rule_difference(&rule.path, &rule.capabilities) {
-            migration.differs(path, problem, remedy);
+        if has_capitals_in_name(&rule.path) {
+            migration.differs(
+                path,
+                "Rules ignore the case of role, user, entity, group and policy names, so a rule \
+                 with capitals also applies to the other spellings.",
+                "Write these names in lower case, and review the rules that then have the same \
+                 path.",
+            );
         }
+
         for pattern in rule
             .event_types
             .iter()
@@ -195,43 +251,8 @@ fn report_rules(migration: &Migration, path: &str, policy: &Policy) {
     }
 }
 
-fn rule_difference(path: &str, capabilities: &[&str]) -> Option<(&'static str, &'static str)> {
-    let starts_with_any =
-        |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
-
-    if path == "sys/policy" || path.starts_with("sys/policy/") {
-        Some((
-            "Rules for sys/policy have no effect: Tenure authorizes those requests as \
-             sys/policies/acl.",
-            "Add the same rules for sys/policies/acl.",
-        ))
-    } else if starts_with_any(&[
-        "sys/renew",
-        "sys/revoke",
-        "sys/leases/renew/",
-        "sys/leases/revoke/",
-    ]) {
-        Some((
-            "Rules for sys/renew, sys/revoke and paths that contain a lease ID have no effect.",
-            "Add rules for sys/leases/renew, sys/leases/revoke or sys/leases/revoke-prefix.",
-        ))
-    } else if path.starts_with("sys/leases")
-        && !capabilities.contains(&"sudo")
-        && capabilities != ["deny"]
-    {
-        Some((
-            "Without sudo, rules for sys/leases cover only the token's own leases.",
-            "Add sudo if the token manages the leases of other tokens.",
-        ))
-    } else if NameInPath::is_possible(path) && path.contains(char::is_uppercase) {
-        Some((
-            "Rules ignore the case of role, user, entity, group and policy names, so a rule with \
-             capitals also applies to the other spellings.",
-            "Write these names in lower case, and review the rules that then have the same path.",
-        ))
-    } else {
-        None
-    }
+fn has_capitals_in_name(path: &str) -> bool {
+    NameInPath::is_possible(path) && path.contains(char::is_uppercase)
 }
 
 #[cfg(test)]
@@ -255,22 +276,8 @@ mod tests {
     }
 
     #[test]
-    fn rules_that_grant_less_are_found() {
-        for (path, capability, expected) in [
-            ("sys/policy/*", "read", true),
-            ("sys/policies/acl/*", "read", false),
-            ("sys/leases/revoke/database/*", "sudo", true),
-            ("sys/leases/revoke-prefix/database/*", "sudo", false),
-            ("sys/leases/*", "update", true),
-            ("sys/leases/*", "deny", false),
-            ("auth/approle/role/Prod/*", "deny", true),
-            ("secret/Prod/*", "deny", false),
-        ] {
-            assert_eq!(
-                rule_difference(path, &[capability]).is_some(),
-                expected,
-                "{path}"
-            );
-        }
+    fn capitals_matter_only_in_names() {
+        assert!(has_capitals_in_name("auth/approle/role/Prod/*"));
+        assert!(!has_capitals_in_name("secret/Prod/*"));
     }
 }

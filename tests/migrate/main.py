@@ -75,7 +75,7 @@ def check_findings(report: Report, kind: str) -> None:
     same(not_copied - report.paths("not_copied"), set(), "unreported")
     assert report.paths("not_copied", "private key"), "the CA is not reported"
     same(report.paths("differs", "associated_data"), {"transit/keys/convergent"})
-    same(report.paths("differs", "sys/policy"), {"sys/policies/acl/old-paths"})
+    same(report.paths("differs", "sys/policy"), set() if kind == "tenure" else {"sys/policies/acl/old-paths"})
     same(report.paths("differs", "deletion time"), {"secret/timed"})
 
 

@@ -197,8 +197,9 @@ fn region(rules: [Option<&str>; 2], example: &str) -> String {
         .unwrap_or_else(|| example.to_owned())
 }
 
-/// Returns a pattern that covers the paths that both patterns match, if there are any.
-fn intersect(one: &str, other: &str) -> Option<String> {
+/// Returns a pattern that covers the paths that both patterns match, if there are any. A `*` can
+/// also end an inner segment.
+pub fn intersect(one: &str, other: &str) -> Option<String> {
     let [one, other] = [one, other].map(|pattern| Vec::from_iter(pattern.split('/')));
     let mut common = Vec::new();
     for (index, (&a, &b)) in one.iter().zip(&other).enumerate() {
