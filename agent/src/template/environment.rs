@@ -24,7 +24,7 @@ use crate::wait::until;
 const LOG: &str = "tenure_agent::run";
 
 const USE_LIMIT_HINT: &str = "; the token has a use limit, which may be spent: `tenure run` needs \
-    one use to start, up to two for each secret, and more with -restart. Raise num_uses, or set it to 0";
+    one use to start, one for each secret, and more with -restart. Raise num_uses, or set it to 0";
 
 /// Why the program cannot start.
 pub(crate) enum EnvironmentError {

@@ -217,6 +217,10 @@ impl Call for v1::ListMountsRequest {
         })
     }
 
+    fn is_mount_lookup(&self) -> bool {
+        matches!(self.action(), Ok(ManageMounts::ListVisible))
+    }
+
     fn plan(
         &self,
         permit: &Permit<'_, ManageMounts>,
@@ -265,6 +269,10 @@ impl Call for v1::GetMountRequest {
             }
             Err(_) => Err(Error::invalid_argument("look: unknown value")),
         }
+    }
+
+    fn is_mount_lookup(&self) -> bool {
+        matches!(self.action(), Ok(ManageMounts::LookupByPath(..)))
     }
 
     fn authorize<'a>(&self, scope: &Scope<'a>) -> Result<Permit<'a, ManageMounts>, Error> {

@@ -82,6 +82,10 @@ pub trait AnyCall: Send + Sync {
     fn runs_on_standby(&self, _context: token::Context<'_>) -> bool {
         false
     }
+    /// See [`Call::is_mount_lookup`].
+    fn is_mount_lookup(&self) -> bool {
+        false
+    }
     /// See [`Call::request_id`].
     fn request_id(&self) -> &str {
         ""
@@ -191,6 +195,10 @@ impl<C: Call> AnyCall for C {
 
     fn runs_on_standby(&self, context: token::Context<'_>) -> bool {
         Call::runs_on_standby(self, context)
+    }
+
+    fn is_mount_lookup(&self) -> bool {
+        Call::is_mount_lookup(self)
     }
 
     fn request_id(&self) -> &str {

@@ -103,6 +103,12 @@ pub trait Call: Rpc {
         false
     }
 
+    /// Returns whether the call only finds the mounts that the caller can use. Clients do that
+    /// before the request that they were given a token for, so it spends no token use.
+    fn is_mount_lookup(&self) -> bool {
+        false
+    }
+
     /// Checks that the caller is still allowed to make a call that has already been executed,
     /// before a retry receives the saved response. Only PERMISSION_DENIED is meaningful: other
     /// errors can result from the first attempt's changes.

@@ -12,7 +12,7 @@ use tenure_core::{
     quota,
     state::{Txn, Urgency, View, ViewReadSet},
     token,
-    types::{Secret, limits::CREDENTIAL_ISSUE_MS_MAX},
+    types::{PolicySet, Secret, limits::CREDENTIAL_ISSUE_MS_MAX},
 };
 use tonic::Code;
 use zeroize::Zeroizing;
@@ -167,7 +167,7 @@ impl Pipeline {
             deadline: context.deadline,
             external_results,
         };
-        if caller.is_use_limited() {
+        if caller.is_use_limited() && !is_exempt_from_use_limit(call, &scope) {
             self.decide_use_limited(call, scope, context)
         } else {
             Ok(to_decision(view, self.plan(call, scope, context)))
@@ -360,6 +360,14 @@ impl Pipeline {
 
         Ok(planned)
     }
+}
+
+/// Returns whether the call spends no token use. A wrapped lookup spends one, because it creates a
+/// token. So does a wrapping token's lookup, so that its recipient can detect the interception.
+fn is_exempt_from_use_limit(call: &dyn AnyCall, scope: &Scope<'_>) -> bool {
+    call.is_mount_lookup()
+        && scope.context.wrap_ttl.is_none()
+        && *scope.caller.policies() != PolicySet::response_wrapping()
 }
 
 /// Updates the lease count quotas for a plan that spends no token use, and decides what to do with it.
