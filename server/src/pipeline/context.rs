@@ -73,7 +73,7 @@ impl Context {
     ///
     /// # Errors
     /// The token or the wrapping TTL is malformed.
-    pub fn from_request<T>(request: &Request<T>, options: CallOptions) -> Result<Self, Error> {
+    pub fn from_request<T>(request: &Request<T>, mut options: CallOptions) -> Result<Self, Error> {
         let extensions = request.extensions();
         let address = request.remote_addr();
         let connection = extensions.get::<ConnInfo>();
@@ -86,8 +86,17 @@ impl Context {
             .get::<RequestId>()
             .map_or_else(String::new, ToString::to_string);
 
+        let token = token_from_metadata(request.metadata())?;
+        let wrap = WrapSettings::from_request(request.metadata(), extensions)?;
+
+        // A wrapped list has no page token, so one page would pass for the whole list.
+        if wrap.is_some() && !options.list.all_pages {
+            options.list.all_pages = true;
+            options.list.window.limit = None;
+        }
+
         Ok(Self {
-            token: token_from_metadata(request.metadata())?,
+            token,
             // The listener sets a deadline on every request.
             deadline: extensions
                 .get::<Deadline>()
@@ -101,7 +110,7 @@ impl Context {
             forwarded: false,
             options,
             waits_for_active: waits_for_active(request.metadata()),
-            wrap: WrapSettings::from_request(request.metadata(), extensions)?,
+            wrap,
             unauthenticated_access: extensions.get().copied().unwrap_or_default(),
             raw_parameters: extensions.get().cloned(),
             expected_mount: extensions.get().cloned(),
