@@ -1,12 +1,16 @@
 //! A JSON value that preserves the exact digits of numbers and the order of fields.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
-    de::{MapAccess, Visitor},
+    de::{Error as _, MapAccess, Visitor},
 };
 use serde_json::{Error, Value, value::RawValue};
+
+/// The deepest nesting that is parsed. It bounds every recursion over a value, and exceeds the
+/// limits of the server and of [`Value`].
+pub(super) const DEPTH_MAX: usize = 200;
 
 /// A JSON value from a server response.
 #[derive(Clone, Debug)]
@@ -25,19 +29,19 @@ pub(crate) enum ExactJson {
 pub(crate) struct Fields(pub(crate) Vec<(String, ExactJson)>);
 
 /// The fields of an object, with unparsed values.
-struct RawFields(Vec<(String, Box<RawValue>)>);
+struct RawFields<'a>(Vec<(String, &'a RawValue)>);
 
-impl<'de> Deserialize<'de> for RawFields {
+impl<'de> Deserialize<'de> for RawFields<'de> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         struct Object;
         impl<'de> Visitor<'de> for Object {
-            type Value = RawFields;
+            type Value = RawFields<'de>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("an object")
             }
 
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<RawFields, A::Error> {
+            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
                 let mut fields = Vec::new();
                 while let Some(field) = map.next_entry()? {
                     fields.push(field);
@@ -52,27 +56,49 @@ impl<'de> Deserialize<'de> for RawFields {
 impl ExactJson {
     /// Parses JSON text.
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
-        Self::read(serde_json::from_str(text)?)
+        Self::read(serde_json::from_str(text)?, 0)
     }
 
-    fn read(raw: Box<RawValue>) -> Result<Self, Error> {
+    fn read(raw: &RawValue, depth: usize) -> Result<Self, Error> {
+        if depth > DEPTH_MAX {
+            return Err(Error::custom("the value is nested too deeply"));
+        }
+
         let text = raw.get();
         Ok(match text.as_bytes().first() {
-            Some(b'{') => Self::Object(Fields::parse(text)?),
+            Some(b'{') => Self::Object(Fields::read(text, depth)?),
             Some(b'[') => {
-                let items: Vec<Box<RawValue>> = serde_json::from_str(text)?;
+                let items: Vec<&RawValue> = serde_json::from_str(text)?;
                 Self::List(
                     items
                         .into_iter()
-                        .map(Self::read)
+                        .map(|item| Self::read(item, depth + 1))
                         .collect::<Result<_, _>>()?,
                 )
             }
             Some(b'"') => Self::Text(serde_json::from_str(text)?),
             Some(b't' | b'f') => Self::Bool(serde_json::from_str(text)?),
             Some(b'n') => Self::Null,
-            _ => Self::Number(raw),
+            _ => Self::Number(raw.to_owned()),
         })
+    }
+
+    /// Returns a key that occurs twice in one object, at any depth.
+    pub(crate) fn repeated_key(&self) -> Option<&str> {
+        match self {
+            Self::List(items) => items.iter().find_map(Self::repeated_key),
+            Self::Object(Fields(fields)) => {
+                let mut seen = BTreeSet::new();
+                fields.iter().find_map(|(key, value)| {
+                    if seen.insert(key) {
+                        value.repeated_key()
+                    } else {
+                        Some(key.as_str())
+                    }
+                })
+            }
+            _ => None,
+        }
     }
 
     fn sort(&mut self) {
@@ -114,10 +140,14 @@ impl ExactJson {
 impl Fields {
     /// Parses a JSON object.
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
+        Self::read(text, 0)
+    }
+
+    fn read(text: &str, depth: usize) -> Result<Self, Error> {
         let RawFields(fields) = serde_json::from_str(text)?;
         let fields = fields
             .into_iter()
-            .map(|(name, value)| Ok((name, ExactJson::read(value)?)));
+            .map(|(name, value)| Ok((name, ExactJson::read(value, depth + 1)?)));
         fields.collect::<Result<_, _>>().map(Self)
     }
 
@@ -199,6 +229,21 @@ mod tests {
     use super::*;
 
     const TEXT: &str = r#"{"z":1.50,"a":123456789012345678901234567890,"l":[1e2,{"k":-0.0}],"t":"x","n":null,"b":true,"f":2.5}"#;
+
+    #[test]
+    fn nesting_is_limited_to_a_depth_that_every_format_can_print() {
+        for (open, close) in [("[", "]"), (r#"{"a":"#, "}")] {
+            let [deepest, too_deep] = [DEPTH_MAX, DEPTH_MAX + 1]
+                .map(|depth| format!("{}1{}", open.repeat(depth), close.repeat(depth)));
+
+            assert!(ExactJson::parse(&too_deep).is_err());
+
+            let value = ExactJson::parse(&deepest).unwrap();
+            assert_eq!(serde_json::to_string(&value).unwrap(), deepest);
+            assert!(value.plain().contains('1'));
+            assert!(serde_saphyr::to_string(&value.for_yaml()).is_ok());
+        }
+    }
 
     #[test]
     fn numbers_keep_their_digits_and_fields_their_order() {

@@ -49,6 +49,7 @@ use crate::{console::Console, env::Env, failure::Failure};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
     /// Human-readable text
+    #[value(alias = "pretty")]
     Table,
     /// JSON with the same fields as Vault's API
     Json,

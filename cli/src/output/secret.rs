@@ -6,8 +6,8 @@ use serde_json::{Map, Value, json};
 use tenure_client::proto;
 
 use super::{
-    Envelope, ExactJson, FieldLookup, Fields, Report, columns, key_values, or_na, plain,
-    role::token_kind,
+    Envelope, ExactJson, FieldLookup, Fields, Report, columns, exact_json::DEPTH_MAX, key_values,
+    or_na, plain, role::token_kind,
 };
 use crate::{duration, failure::Failure};
 
@@ -21,7 +21,11 @@ fn parse_sorted_fields(data: &[u8]) -> Result<Fields, Failure> {
     let text = std::str::from_utf8(data).ok();
     let mut fields = text
         .and_then(|text| Fields::parse(text).ok())
-        .ok_or_else(|| Failure::local("Error: the server's response is not a JSON object"))?;
+        .ok_or_else(|| {
+            Failure::local(format!(
+                "Error: the server's response is not a JSON object of at most {DEPTH_MAX} levels"
+            ))
+        })?;
     fields.sort();
     Ok(fields)
 }
