@@ -1,5 +1,7 @@
 //! Console output. If the reader closes the pipe, the command exits silently.
 
+pub(crate) mod input;
+
 use std::{
     fs::Metadata,
     io::{self, ErrorKind, IsTerminal, Write},
@@ -14,6 +16,7 @@ use crate::{
 pub(crate) struct Console {
     terminal: bool,
     is_stderr_muted: bool,
+    may_prompt: bool,
 }
 
 impl Console {
@@ -21,6 +24,7 @@ impl Console {
         Self {
             terminal: io::stdout().is_terminal(),
             is_stderr_muted: false,
+            may_prompt: true,
         }
     }
 
@@ -39,6 +43,16 @@ impl Console {
     /// Returns whether standard output is a terminal.
     pub(crate) fn is_terminal(&self) -> bool {
         self.terminal
+    }
+
+    /// Makes every later prompt fail, for `-non-interactive`.
+    pub(crate) fn forbid_prompts(&mut self) {
+        self.may_prompt = false;
+    }
+
+    /// Returns whether prompts are allowed.
+    pub(crate) fn may_prompt(&self) -> bool {
+        self.may_prompt
     }
 
     /// Writes text to standard output without adding a newline.

@@ -2,35 +2,67 @@
 //! so errors must not include them.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
-    io::{self, Read},
+    io,
     os::unix::fs::FileTypeExt,
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::value::{RawValue, to_raw_value};
 use tenure_core::types::text;
+use zeroize::Zeroizing;
 
-use crate::{console::Console, dotenv, failure::Failure, files};
+use crate::{
+    console::{Console, input},
+    dotenv,
+    failure::Failure,
+    files,
+    output::ExactJson,
+};
 
 /// Field values as raw JSON, so that large numbers keep their precision.
 pub(crate) type Fields = BTreeMap<String, Box<RawValue>>;
 
 /// The maximum size of a file or of standard input. Equal to the server's default request limit.
-const DATA_BYTES_MAX: u64 = 4 << 20;
+const DATA_BYTES_MAX: usize = 4 << 20;
 
 /// Help text for commands that take request data.
 pub(crate) const HELP: &str = "Pass fields as key=value. key=@file reads the value from a file, and key=- reads it \
-     from standard input. @file or - by itself reads all fields as one JSON object. Other \
-     users of this machine can see command arguments.";
+     from standard input. @file or - by itself reads all fields as one JSON object. A repeated \
+     key builds a list. Other users of this machine can see command arguments.";
 
 /// Parses a file that has all fields.
 type Parser = fn(&str) -> Result<Fields, Failure>;
 
 /// Parses the data arguments, reading any files that they name.
 pub(crate) async fn fields(arguments: &[String]) -> Result<Fields, Failure> {
-    read_fields(arguments, json_values).await
+    let fields = read_fields(arguments, json_values).await?;
+
+    // In `policies=a,b policies=c`, the first item can be taken for one policy named "a,b".
+    for key in repeated_keys_with_commas(arguments, &fields) {
+        Console::new().error(&format!(
+            "WARNING! {key:?} is repeated, so a value with a comma is sent as one item of its \
+             list. To send several items, repeat the key for each."
+        ));
+    }
+
+    Ok(fields)
+}
+
+fn repeated_keys_with_commas<'a>(arguments: &'a [String], fields: &Fields) -> BTreeSet<&'a str> {
+    arguments
+        .iter()
+        .filter_map(|argument| argument.split_once('='))
+        // A comma is usual in a map entry or a distinguished name.
+        .filter(|(_, value)| value.contains(',') && !value.contains('='))
+        .map(|(key, _)| key)
+        .filter(|key| {
+            fields
+                .get(*key)
+                .is_some_and(|value| value.get().starts_with('['))
+        })
+        .collect()
 }
 
 /// Like [`fields`], and also accepts `.env` files. That is only for kv secrets: elsewhere, a line of
@@ -48,7 +80,7 @@ pub(crate) async fn secret_fields(arguments: &[String]) -> Result<Fields, Failur
 }
 
 async fn read_fields(arguments: &[String], parse: Parser) -> Result<Fields, Failure> {
-    let mut fields = Fields::new();
+    let mut builder = FieldsBuilder::default();
     let mut stdin_is_read = false;
     let mut pipes_read = Vec::new();
 
@@ -83,32 +115,95 @@ async fn read_fields(arguments: &[String], parse: Parser) -> Result<Fields, Fail
 
         let (name, bytes) = read(source).await?;
         match key {
-            Some(key) => {
-                fields.insert(key.to_owned(), single_value(key, name, &bytes)?);
-            }
+            Some(key) => builder.append(key, single_value(key, name, &bytes)?),
             None => {
                 let content = dotenv::decode(&bytes)
                     .ok_or_else(|| read_error(name, "it is not valid UTF-8 or UTF-16"))?;
-                fields.extend(parse(&content)?);
+                builder.merge(name, parse(&content)?);
             }
         }
     }
 
-    Ok(fields)
+    builder.finish()
+}
+
+/// Combines arguments that set the same key, by the rules of Vault's CLI.
+#[derive(Default)]
+struct FieldsBuilder {
+    from_files: Fields,
+    /// The `key=value` arguments that follow the last file with that key.
+    from_pairs: BTreeMap<String, Vec<Box<RawValue>>>,
+}
+
+impl FieldsBuilder {
+    fn append(&mut self, key: &str, value: Box<RawValue>) {
+        self.from_pairs
+            .entry(key.to_owned())
+            .or_default()
+            .push(value);
+    }
+
+    /// Adds the fields of a file, which replace earlier values.
+    fn merge(&mut self, source_name: &str, fields: Fields) {
+        for (key, value) in fields {
+            if self.from_pairs.remove(&key).is_some() || self.from_files.contains_key(&key) {
+                Console::new().error(&format!(
+                    "WARNING! {key:?} in {source_name} replaces the value of an earlier argument."
+                ));
+            }
+
+            self.from_files.insert(key, value);
+        }
+    }
+
+    fn finish(self) -> Result<Fields, Failure> {
+        let mut fields = self.from_files;
+
+        for (key, values) in self.from_pairs {
+            let value = match (fields.remove(&key), values.as_slice()) {
+                (None, [value]) => value.clone(),
+                (None, _) => to_json(&values)?,
+                (Some(earlier), _) => to_json(&[list_items(&key, earlier), values].concat())?,
+            };
+
+            fields.insert(key, value);
+        }
+
+        Ok(fields)
+    }
+}
+
+/// Returns the items with which a file's value starts a list.
+fn list_items(key: &str, value: Box<RawValue>) -> Vec<Box<RawValue>> {
+    if let Ok(items) = serde_json::from_str(value.get()) {
+        return items;
+    }
+
+    Console::new().error(&format!(
+        "WARNING! {key:?} is set in a file and in a later argument, so it is sent as a list."
+    ));
+
+    match serde_json::from_str::<Option<Fields>>(value.get()) {
+        Ok(object) if object.as_ref().is_none_or(Fields::is_empty) => Vec::new(),
+        _ => vec![value],
+    }
 }
 
 /// Returns the name of a source for errors, and its content.
-async fn read(source: &str) -> Result<(&str, Vec<u8>), Failure> {
+async fn read(source: &str) -> Result<(&str, Zeroizing<Vec<u8>>), Failure> {
     let (name, result) = if source == "-" {
-        ("standard input", stdin().await)
+        ("standard input", read_bounded(input::stdin()).await)
     } else if let Some(path) = source.strip_prefix('@') {
-        (path, File::open(path).and_then(read_bounded))
+        (path, read_bounded(File::open(path)).await)
     } else {
         // `key=\@x` escapes the `@` and yields the value `@x`, as in Vault.
         let escaped = source
             .strip_prefix('\\')
             .filter(|rest| rest.starts_with('@'));
-        ("the command line", Ok(escaped.unwrap_or(source).into()))
+        (
+            "the command line",
+            Ok(Zeroizing::new(escaped.unwrap_or(source).into())),
+        )
     };
 
     Ok((name, result.map_err(|error| read_error(name, error))?))
@@ -123,10 +218,18 @@ fn single_value(key: &str, source_name: &str, bytes: &[u8]) -> Result<Box<RawVal
         ));
     }
 
-    json_string(value)
+    to_json(value)
 }
 
 fn json_values(content: &str) -> Result<Fields, Failure> {
+    if let Ok(document) = ExactJson::parse(content)
+        && let Some(key) = document.repeated_key()
+    {
+        return Err(Failure::local(format!(
+            "Error: the JSON input repeats the key {key:?}; use a list for several values"
+        )));
+    }
+
     serde_json::from_str(content).map_err(|error| {
         // The parser's own message can quote a value.
         Failure::local(format!(
@@ -167,18 +270,18 @@ fn dotenv_values(content: &str) -> Result<Fields, Failure> {
     import
         .values
         .into_iter()
-        .map(|(key, value)| Ok((key, json_string(&value)?)))
+        .map(|(key, value)| Ok((key, to_json(&value)?)))
         .collect()
 }
 
-fn json_string(value: &str) -> Result<Box<RawValue>, Failure> {
+fn to_json(value: &(impl serde::Serialize + ?Sized)) -> Result<Box<RawValue>, Failure> {
     to_raw_value(value).map_err(|_| Failure::local("Error: failed to encode a value as JSON"))
 }
 
 /// Identifies the pipe that `-` or `@file` refers to. Returns `None` for any other source.
 fn pipe_identity(source: &str) -> Option<(u64, u64)> {
     let metadata = if source == "-" {
-        files::duplicate(io::stdin()).ok()?.metadata().ok()?
+        input::stdin().ok()?.metadata().ok()?
     } else {
         fs::metadata(source.strip_prefix('@')?).ok()?
     };
@@ -195,19 +298,25 @@ pub(crate) fn object(fields: &Fields) -> Result<String, Failure> {
         .map_err(|_| Failure::local("Error: failed to encode the fields as JSON"))
 }
 
-async fn stdin() -> io::Result<Vec<u8>> {
-    let read = tokio::task::spawn_blocking(|| read_bounded(io::stdin().lock()));
-    read.await
-        .unwrap_or_else(|error| Err(io::Error::other(error)))
+/// Returns the fields as query parameters. A list repeats its key.
+pub(crate) fn query(fields: &Fields) -> Vec<(String, String)> {
+    let mut parameters = Vec::new();
+
+    for (key, value) in fields {
+        let items: Vec<&RawValue> =
+            serde_json::from_str(value.get()).unwrap_or_else(|_| vec![&**value]);
+        for item in items {
+            let text = serde_json::from_str(item.get()).unwrap_or_else(|_| item.get().to_owned());
+            parameters.push((key.clone(), text));
+        }
+    }
+
+    parameters
 }
 
-fn read_bounded(reader: impl Read) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    reader.take(DATA_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > DATA_BYTES_MAX {
-        return Err(io::Error::other("input exceeds 4 MiB"));
-    }
-    Ok(bytes)
+async fn read_bounded(file: io::Result<File>) -> io::Result<Zeroizing<Vec<u8>>> {
+    let bytes = input::read_to_end(file?, DATA_BYTES_MAX).await?;
+    bytes.ok_or_else(|| io::Error::other("input exceeds 4 MiB"))
 }
 
 fn read_error(source_name: &str, reason: impl std::fmt::Display) -> Failure {
@@ -241,8 +350,49 @@ mod tests {
         let json = object(&fields(&arguments).await.unwrap()).unwrap();
         assert_eq!(
             json,
-            r#"{"at":"@x","empty":"","f":"from file\n","k":"v=w","n":12345678901234567890123}"#
+            r#"{"at":"@x","empty":"","f":"from file\n","k":["old","v=w"],"n":12345678901234567890123}"#
         );
+    }
+
+    #[tokio::test]
+    async fn a_repeated_key_builds_a_list() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let source = format!("@{}", file.path().display());
+
+        for (line, in_file, expected) in [
+            ("k=a k= k=a", "", r#"["a","","a"]"#),
+            ("k=[1] k=a=b", "", r#"["[1]","a=b"]"#),
+            ("@ k=a k=b", "[1.50]", r#"[1.50,"a","b"]"#),
+            ("@ k=a", "null", r#"["a"]"#),
+            ("@ k=a", "{ }", r#"["a"]"#),
+            ("@ k=a", r#"{"b":1}"#, r#"[{"b":1},"a"]"#),
+            ("k=a k=b @", "1", "1"),
+            ("k=a @ k=b", "1", r#"[1,"b"]"#),
+        ] {
+            fs::write(&file, format!(r#"{{"k":{in_file}}}"#)).unwrap();
+            let arguments = Vec::from_iter(line.split(' ').map(|word| word.replace('@', &source)));
+
+            assert_eq!(
+                fields(&arguments).await.unwrap()["k"].get(),
+                expected,
+                "{line}"
+            );
+        }
+    }
+
+    #[test]
+    fn json_with_a_repeated_key_is_rejected() {
+        for json in [r#"{"k":1,"\u006b":2}"#, r#"{"a":[{"k":1,"k":2}]}"#] {
+            let failure = json_values(json).unwrap_err();
+            assert!(
+                failure
+                    .message()
+                    .unwrap()
+                    .contains(r#"repeats the key "k""#)
+            );
+        }
+
+        assert!(json_values(r#"{"k":[{"k":1},{"k":2}]}"#).is_ok());
     }
 
     #[tokio::test]

@@ -3,19 +3,21 @@
 
 use std::{
     fs::File,
-    io::{self, BufRead, IsTerminal, Read},
-    path::{Path, PathBuf},
+    io::{self, IsTerminal},
+    path::PathBuf,
 };
 
-use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use tenure_client::Secret;
 use tenure_core::types::text;
 use zeroize::Zeroizing;
 
-use crate::{console::Console, failure::Failure};
+use crate::{
+    console::{Console, input},
+    failure::Failure,
+};
 
-/// The maximum size of a secret read from a file or standard input.
-const SECRET_BYTES_MAX: u64 = 64 << 10;
+/// The maximum size of a secret read from a file, standard input or a prompt.
+const SECRET_BYTES_MAX: usize = 64 << 10;
 
 /// The source of a secret.
 #[derive(Clone, Debug)]
@@ -44,19 +46,11 @@ impl Source {
 
     /// Reads the secret and trims surrounding whitespace.
     pub(crate) async fn read(&self, label: &str, console: &mut Console) -> Result<Secret, Failure> {
-        let secret = match self {
-            Self::Argument(secret) => {
-                warn_secret_in_argument(label, console);
-                Secret::new(secret.expose().trim())
-            }
-            Self::Stdin if io::stdin().is_terminal() => prompt(label, console).await?,
-            Self::Stdin => {
-                let read = blocking(|| read_all(io::stdin().lock()));
-                read.await
-                    .map_err(|error| read_error(label, "standard input", &error))?
-            }
-            Self::File(path) => read_file(path, label)?,
-        };
+        let bytes = self.read_bytes(label, console).await?;
+        let text =
+            text::from_utf8(&bytes).map_err(|error| read_error(label, &self.name(), error))?;
+
+        let secret = trimmed(text);
         if secret.is_empty() {
             return Err(Failure::local(format!("Error: {label} is empty")));
         }
@@ -78,15 +72,20 @@ impl Source {
                 let line = prompt_untrimmed(label, console).await?;
                 Ok(Zeroizing::new(line.expose().as_bytes().to_vec()))
             }
-            Self::Stdin => {
-                let read = tokio::task::spawn_blocking(|| read_all_bytes(io::stdin().lock()));
-                read.await
-                    .unwrap_or_else(|error| Err(io::Error::other(error)))
-                    .map_err(|error| read_error(label, "standard input", &error))
-            }
-            Self::File(path) => File::open(path)
-                .and_then(read_all_bytes)
-                .map_err(|error| read_error(label, &path.display().to_string(), &error)),
+            Self::Stdin => read_all(input::stdin())
+                .await
+                .map_err(|error| read_error(label, &self.name(), error)),
+            Self::File(path) => read_all(File::open(path))
+                .await
+                .map_err(|error| read_error(label, &self.name(), error)),
+        }
+    }
+
+    fn name(&self) -> String {
+        match self {
+            Self::Argument(_) => "the command line".to_owned(),
+            Self::Stdin => "standard input".to_owned(),
+            Self::File(path) => path.display().to_string(),
         }
     }
 }
@@ -123,6 +122,12 @@ pub(crate) async fn prompt(label: &str, console: &mut Console) -> Result<Secret,
 
 /// Like [`prompt`], but keeps surrounding whitespace, which may be part of a password.
 async fn prompt_untrimmed(label: &str, console: &mut Console) -> Result<Secret, Failure> {
+    if !console.may_prompt() {
+        return Err(Failure::local(format!(
+            "Error: cannot prompt for {label}: -non-interactive is set"
+        )));
+    }
+
     if !io::stdin().is_terminal() {
         return Err(Failure::local(format!(
             "Error: cannot prompt for {label}: standard input is not a terminal.\nUse - to \
@@ -130,57 +135,29 @@ async fn prompt_untrimmed(label: &str, console: &mut Console) -> Result<Secret, 
         )));
     }
 
-    let failed = |error: &io::Error| read_error(label, "the terminal", error);
-    let echo = EchoOff::new().map_err(|error| failed(&error))?;
-    eprint_prompt(label);
-    let line = blocking(|| {
-        let mut line = Zeroizing::new(String::new());
-        io::stdin().lock().read_line(&mut line)?;
-        Ok(strip_newline(&line))
-    })
-    .await;
-    drop(echo);
+    let line = read_line(&format!("{label} (will be hidden): ")).await;
 
     // The typed newline was not echoed.
     console.error("");
-    line.map_err(|error| failed(&error))
+    line.map_err(|error| read_error(label, "the terminal", error))
 }
 
-/// Writes the prompt to standard error, so that standard output can be piped.
-fn eprint_prompt(label: &str) {
-    use std::io::Write;
-    let mut err = io::stderr().lock();
-    let _ = write!(err, "{label} (will be hidden): ").and_then(|()| err.flush());
+async fn read_line(prompt: &str) -> io::Result<Secret> {
+    let line = input::read_hidden_line(prompt, SECRET_BYTES_MAX).await?;
+    let line = line.ok_or_else(too_long)?;
+
+    text::from_utf8(&line)
+        .map(strip_newline)
+        .map_err(io::Error::other)
 }
 
-/// Runs a blocking read on another thread, so that the runtime can still handle Ctrl-C.
-async fn blocking<F>(read: F) -> io::Result<Secret>
-where
-    F: FnOnce() -> io::Result<Secret> + Send + 'static,
-{
-    tokio::task::spawn_blocking(read)
-        .await
-        .unwrap_or_else(|error| Err(io::Error::other(error)))
+async fn read_all(file: io::Result<File>) -> io::Result<Zeroizing<Vec<u8>>> {
+    let bytes = input::read_to_end(file?, SECRET_BYTES_MAX).await?;
+    bytes.ok_or_else(too_long)
 }
 
-fn read_file(path: &Path, label: &str) -> Result<Secret, Failure> {
-    File::open(path)
-        .and_then(read_all)
-        .map_err(|error| read_error(label, &path.display().to_string(), &error))
-}
-
-fn read_all(reader: impl Read) -> io::Result<Secret> {
-    let bytes = read_all_bytes(reader)?;
-    Ok(trimmed(text::from_utf8(&bytes).map_err(io::Error::other)?))
-}
-
-fn read_all_bytes(reader: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
-    let mut bytes = Zeroizing::new(Vec::new());
-    reader.take(SECRET_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > SECRET_BYTES_MAX {
-        return Err(io::Error::other("input exceeds 64 KiB"));
-    }
-    Ok(bytes)
+fn too_long() -> io::Error {
+    io::Error::other("input exceeds 64 KiB")
 }
 
 /// Strips the byte order mark and the newline that editors and `echo` add, and other surrounding whitespace.
@@ -193,32 +170,14 @@ fn strip_newline(text: &str) -> Secret {
     Secret::new(text.strip_suffix('\r').unwrap_or(text))
 }
 
-fn read_error(label: &str, source_name: &str, error: &io::Error) -> Failure {
+fn read_error(label: &str, source_name: &str, error: impl std::fmt::Display) -> Failure {
     Failure::local(format!("Error reading {label} from {source_name}: {error}"))
-}
-
-/// Disables terminal echo until dropped, which also happens on Ctrl-C.
-struct EchoOff(Termios);
-
-impl EchoOff {
-    fn new() -> io::Result<Self> {
-        let before = tcgetattr(io::stdin())?;
-        let mut hidden = before.clone();
-        hidden.local_modes.remove(LocalModes::ECHO);
-        tcsetattr(io::stdin(), OptionalActions::Flush, &hidden)?;
-        Ok(Self(before))
-    }
-}
-
-impl Drop for EchoOff {
-    fn drop(&mut self) {
-        // This fails only if the terminal has been closed.
-        let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
 
     #[tokio::test]

@@ -1,5 +1,7 @@
-//! Finds and stores the CLI's token. The environment takes precedence over the token files in the
-//! home directory.
+//! Finds and stores the CLI's token. The environment takes precedence over the token helper,
+//! which replaces the token files in the home directory.
+
+mod helper;
 
 use std::{
     fs::{self, OpenOptions, Permissions},
@@ -12,6 +14,7 @@ use tenure_client::Secret;
 use tenure_core::types::text;
 use zeroize::Zeroizing;
 
+use self::helper::TokenHelper;
 use crate::{console::Console, env::Env, failure::Failure};
 
 /// Tenure's token file. It is read first, and is the only one that is written.
@@ -24,7 +27,8 @@ pub(crate) fn find(env: &Env, console: &mut Console) -> Result<Option<Secret>, F
     find_in(env, &[TENURE_TOKEN_FILE, VAULT_TOKEN_FILE], console)
 }
 
-/// Returns the token from the environment, or else from the first of these files that has one.
+/// Returns the token from the environment, or else from the token helper. Without a helper,
+/// returns it from the first of these files that has one.
 pub(crate) fn find_in(
     env: &Env,
     files: &[&str],
@@ -33,6 +37,11 @@ pub(crate) fn find_in(
     if let Some(token) = env.setting("TOKEN") {
         return Ok(Some(Secret::new(token)));
     }
+
+    if let Some(helper) = TokenHelper::configured(env).map_err(helper_failure)? {
+        return helper.get().map_err(helper_failure);
+    }
+
     for name in files {
         let Some(path) = env.home_file(name) else {
             continue;
@@ -42,6 +51,36 @@ pub(crate) fn find_in(
         }
     }
     Ok(None)
+}
+
+/// Returns the token for the target of a migration. A helper that ignores the address must not
+/// cause one server's token to be sent to the other.
+pub(crate) fn find_for_migration_target(
+    env: &Env,
+    source_token: &Secret,
+    console: &mut Console,
+) -> Result<Option<Secret>, Failure> {
+    let token = find_in(env, &[TENURE_TOKEN_FILE], console)?;
+
+    if token
+        .as_ref()
+        .is_some_and(|token| token.expose() == source_token.expose())
+        && env.setting("TOKEN").is_none()
+        && TokenHelper::configured(env)
+            .map_err(helper_failure)?
+            .is_some()
+    {
+        return Err(Failure::local(
+            "Error: the token helper returned the same token for Tenure as the source uses; \
+             set VAULT_TOKEN and TENURE_TOKEN",
+        ));
+    }
+
+    Ok(token)
+}
+
+fn helper_failure(error: io::Error) -> Failure {
+    Failure::local(format!("Error reading the stored token: {error}"))
 }
 
 fn read(path: &Path, console: &mut Console) -> Result<Option<Secret>, Failure> {
@@ -70,23 +109,57 @@ fn read(path: &Path, console: &mut Console) -> Result<Option<Secret>, Failure> {
     Ok(Some(token))
 }
 
-/// Stores the token in a file that only its owner can read, and returns the file's path.
-pub(crate) fn store(token: &str, env: &Env) -> io::Result<PathBuf> {
-    let path = env
-        .home_file(TENURE_TOKEN_FILE)
-        .ok_or_else(|| io::Error::other("HOME is not set"))?;
+/// The destination of a new token.
+pub(crate) enum TokenStore {
+    Helper(TokenHelper),
+    File(PathBuf),
+}
+
+impl TokenStore {
+    /// Returns the token helper if one is configured, and otherwise the token file.
+    pub(crate) fn configured(env: &Env) -> io::Result<Self> {
+        if let Some(helper) = TokenHelper::configured(env)? {
+            return Ok(Self::Helper(helper));
+        }
+
+        env.home_file(TENURE_TOKEN_FILE)
+            .map(Self::File)
+            .ok_or_else(|| io::Error::other("HOME is not set"))
+    }
+
+    /// Describes the destination for a message.
+    pub(crate) fn display(&self) -> String {
+        match self {
+            Self::Helper(helper) => helper.to_string(),
+            Self::File(path) => path.display().to_string(),
+        }
+    }
+}
+
+/// Stores the token, and returns its destination.
+pub(crate) fn store(token: &str, env: &Env) -> io::Result<TokenStore> {
+    let store = TokenStore::configured(env)?;
+    match &store {
+        TokenStore::Helper(helper) => helper.store(token)?,
+        TokenStore::File(path) => write(token, path)?,
+    }
+
+    Ok(store)
+}
+
+/// Writes the token to a file that only its owner can read.
+fn write(token: &str, path: &Path) -> io::Result<()> {
     let mut file = OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(true)
         .mode(0o600)
-        .open(&path)?;
+        .open(path)?;
 
     // The path may be a link to /dev/null, whose mode must not change.
     if file.metadata()?.is_file() {
         file.set_permissions(Permissions::from_mode(0o600))?;
     }
 
-    file.write_all(token.as_bytes())?;
-    Ok(path)
+    file.write_all(token.as_bytes())
 }

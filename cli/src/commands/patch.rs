@@ -18,8 +18,12 @@ pub(crate) struct PatchArgs {
 
     /// Fields to update: key=value, key=@file or key=-, or @file or - for a JSON object. A JSON
     /// null removes a field
-    #[arg(value_name = "KEY=VALUE", required = true)]
+    #[arg(value_name = "KEY=VALUE", required_unless_present = "force")]
     pub(super) data: Vec<String>,
+
+    /// Allow a patch without any fields
+    #[arg(short, long)]
+    force: bool,
 
     #[command(flatten)]
     common: CommonArgs,

@@ -11,7 +11,7 @@ use crate::{
 /// Subcommands of `tenure print`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum PrintCommand {
-    /// Print the current token, from the environment or the token file
+    /// Print the current token, from the environment, the token helper or the token file
     Token,
 }
 

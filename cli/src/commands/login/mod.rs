@@ -21,7 +21,7 @@ use crate::{
     connection::ConnectionArgs,
     failure::{Failure, code},
     output::{Format, OutputArgs, auth_report},
-    token_file,
+    token_file::{self, TokenStore},
 };
 
 /// Help text.
@@ -69,13 +69,15 @@ pub(crate) async fn run(args: LoginArgs, context: &mut Context<'_>) -> Result<u8
         output.field = Some("token".to_owned());
     }
 
+    // Fail before the login spends a single-use credential.
+    let stores_token = !args.no_store && !args.token_only;
+    if stores_token {
+        TokenStore::configured(context.env).map_err(store_failure)?;
+    }
+
     let requirement_output = (!args.no_print).then_some(&output);
     let (auth, request_id) = log_in(&args, requirement_output, context).await?;
-    let stored = if args.no_store || args.token_only {
-        None
-    } else {
-        Some(store(&auth, context)?)
-    };
+    let stored = stores_token.then(|| store(&auth, context)).transpose()?;
     if args.no_print {
         return Ok(code::OK);
     }
@@ -221,17 +223,20 @@ fn auth_from_lookup(token: TokenInfo) -> Auth {
     }
 }
 
-/// Stores the token and returns the path of the token file.
+/// Stores the token and returns a description of its destination.
 fn store(auth: &Auth, context: &mut Context<'_>) -> Result<String, Failure> {
-    let path = token_file::store(&auth.client_token, context.env);
-    let path = path.map_err(|error| Failure::local(format!("Error storing the token: {error}")))?;
+    let store = token_file::store(&auth.client_token, context.env).map_err(store_failure)?;
     if context.env.setting("TOKEN").is_some() {
         context.console.error(
             "WARNING! TENURE_TOKEN or VAULT_TOKEN is set and takes precedence over the \
              stored token. Unset it to use the new token.\n",
         );
     }
-    Ok(path.display().to_string())
+    Ok(store.display())
+}
+
+fn store_failure(error: std::io::Error) -> Failure {
+    Failure::local(format!("Error storing the token: {error}"))
 }
 
 /// Prints the messages that precede the token table.
