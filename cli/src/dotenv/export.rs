@@ -116,7 +116,14 @@ impl Export {
     }
 
     fn add(&mut self, key: &str, value: &str) {
-        self.text.extend([key, "=", &quote(value), "\n"]);
+        // An import could take `name=` for the end of a base64 value.
+        let resembles_base64 = value.is_empty() && key.contains(char::is_lowercase);
+        let quoted = if resembles_base64 {
+            "''".to_owned()
+        } else {
+            quote(value)
+        };
+        self.text.extend([key, "=", &quoted, "\n"]);
 
         for ((_, hazard), keys) in HAZARDS.iter().zip(&mut self.affected) {
             if (hazard.applies)(key, value) {

@@ -8,6 +8,10 @@ use super::{is_name, warning};
 
 const BLANKS: [char; 2] = [' ', '\t'];
 const UNCLOSED: &str = "has a quote that is not closed";
+const WRAPPED: &str = "seems to continue a base64 value; put the whole value in quotes";
+
+/// The shortest line length at which common tools wrap base64.
+const BASE64_LINE_MIN: usize = 60;
 
 /// Decodes UTF-16 with a byte order mark, which PowerShell writes, or else UTF-8.
 pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
@@ -85,7 +89,13 @@ impl<'a> Reader<'a> {
             }
 
             let key = self.key().ok_or("is not of the form KEY=value")?;
+            let (first_line, _) = self.split_line();
             let value = self.value()?;
+
+            // Part of a secret would become a key, which the audit log does not hash.
+            if is_wrapped_base64(first_line, self.split_line().0) {
+                return Err(WRAPPED);
+            }
 
             if value.has_reference {
                 import.references.insert(key.to_owned());
@@ -175,6 +185,29 @@ impl<'a> Reader<'a> {
                 || text.contains("$$"),
         }
     }
+}
+
+/// Returns whether `next_line` is the padded end of `value`, rather than an assignment.
+fn is_wrapped_base64(value: &str, next_line: &str) -> bool {
+    let [value, next_line] = [value, next_line].map(|text| text.trim_matches(BLANKS));
+    let Some((key, rest)) = next_line.split_once('=') else {
+        return false;
+    };
+
+    let is_base64 = [value, key].iter().all(|text| {
+        !text.is_empty()
+            && text
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "+/".contains(c))
+    });
+    let is_padding = match rest {
+        "=" => true,
+        // `NAME=` is an ordinary empty variable.
+        "" => value.len() >= BASE64_LINE_MIN && key.contains(char::is_lowercase),
+        _ => false,
+    };
+
+    is_base64 && is_padding && (value.len() + next_line.len()).is_multiple_of(4)
 }
 
 /// Reads up to the closing quote, and also returns the text after it.

@@ -29,6 +29,20 @@ interface ParsedValue {
   hasReference: boolean;
 }
 
+/** The shortest line length at which common tools wrap base64. */
+const BASE64_LINE_MIN = 60;
+const BASE64_LINES = /[ \t]*([A-Za-z0-9+/]+)[ \t]*\n[ \t]*([A-Za-z0-9+/]+==?)[ \t]*(?:\n|$)/y;
+
+/** Returns whether the line after the value at `position` is its padded end, rather than an assignment. */
+function isWrappedBase64(text: string, position: number): boolean {
+  BASE64_LINES.lastIndex = position;
+  const [, value, nextLine] = BASE64_LINES.exec(text) ?? [];
+  if (!value || !nextLine || (value.length + nextLine.length) % 4 !== 0) return false;
+
+  // `NAME=` is an ordinary empty variable.
+  return nextLine.endsWith("==") || (value.length >= BASE64_LINE_MIN && /[a-z]/.test(nextLine));
+}
+
 /** Returns the assignments in order. Throws at the first line that is not one. */
 function readAssignments(text: string): [key: string, ParsedValue][] {
   let position = 0;
@@ -69,6 +83,12 @@ function readAssignments(text: string): [key: string, ParsedValue][] {
 
     const key = take(ASSIGNMENT)?.[1];
     if (key === undefined) throw problem("is not of the form KEY=value");
+
+    if (isWrappedBase64(text, position)) {
+      take(/.*\n/y);
+      throw problem("seems to continue a base64 value; put the whole value in quotes");
+    }
+
     assignments.push([key, takeValue()]);
   }
 
@@ -108,7 +128,10 @@ export function parseDotenv(file: string): DotenvImport {
 const needsDoubleQuotes = (value: string): boolean => /['\r]/.test(value);
 
 /** Quotes a value so that a shell expands nothing in it. */
-function quoteValue(value: string): string {
+function quoteValue(key: string, value: string): string {
+  // An import could take `name=` for the end of a base64 value.
+  if (value === "" && /[a-z]/.test(key)) return "''";
+
   // In zsh, "=" starts a command lookup at the beginning of a value and after a colon.
   if (/^[\w@%+=:,./-]*$/.test(value) && !/(^|:)=/.test(value)) return value;
   if (!needsDoubleQuotes(value)) return `'${value}'`;
@@ -192,7 +215,7 @@ export function formatDotenv(fields: Fields): DotenvExport {
   }));
 
   return {
-    text: exported.map(({ key, value }) => `${key}=${quoteValue(value)}\n`).join(""),
+    text: exported.map(({ key, value }) => `${key}=${quoteValue(key, value)}\n`).join(""),
     skipped: [...fields.keys()].filter((key) => !NAME.test(key)),
     converted: exported.filter(({ source }) => !isString(source)).map(({ key }) => key),
     warnings: warnings.filter(({ keys }) => keys.length > 0),
