@@ -9,6 +9,7 @@ use std::{
 
 use flate2::bufread::MultiGzDecoder;
 use serde::Serialize;
+use tenure_core::types::UnixMillis;
 
 use crate::{
     error::{Error, Result},
@@ -53,6 +54,8 @@ pub struct FileCoverage {
     pub records: u64,
     /// The number of lines that are malformed or too long.
     pub unparsed_lines: u64,
+    /// The number of server log lines, which a container's output has between its records.
+    pub log_lines: u64,
 }
 
 impl Coverage {
@@ -104,7 +107,7 @@ impl AuditFiles {
                 coverage
                     .incomplete
                     .push(format!("{name} is truncated or damaged: {error}"));
-            } else if count > 0 && file.records == 0 {
+            } else if count + file.log_lines > 0 && file.records == 0 {
                 coverage.incomplete.push(format!(
                     "{name} has no audit records; gzip is the only supported compression"
                 ));
@@ -217,8 +220,54 @@ fn read(input: File, file: &mut FileCoverage, mut visit: impl FnMut(&Record)) ->
             file.records += 1;
             extend(&mut file.period, record.time);
             visit(&record);
+        } else if is_server_log(&line) {
+            file.log_lines += 1;
         } else if !line.trim_ascii().is_empty() {
             file.unparsed_lines += 1;
+        }
+    }
+}
+
+/// Returns whether a line is a server log message, as text or JSON, with no record mixed into it.
+fn is_server_log(line: &[u8]) -> bool {
+    #[derive(serde::Deserialize)]
+    struct Message<'a> {
+        timestamp: &'a str,
+        level: &'a str,
+    }
+
+    let line = String::from_utf8_lossy(line);
+    let mut words = line.split_whitespace();
+    let (timestamp, level) = match serde_json::from_str::<Message<'_>>(&line) {
+        Ok(message) => (Some(message.timestamp), Some(message.level)),
+        Err(_) if line.contains("{\"") => return false,
+        Err(_) => (words.next(), words.next()),
+    };
+
+    timestamp.and_then(UnixMillis::from_rfc3339).is_some()
+        && matches!(level, Some("TRACE" | "DEBUG" | "INFO" | "WARN" | "ERROR"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn server_log_lines_differ_from_damaged_records() {
+        for (line, expected) in [
+            (
+                "2026-03-01T12:00:00.668193Z  INFO tenure_server::run: started",
+                true,
+            ),
+            (
+                r#"{"timestamp":"2026-03-01T12:00:00Z","level":"WARN"}"#,
+                true,
+            ),
+            (r#"2026-03-01T12:00:00Z  INFO started{"time":"2026"#, false),
+            (r#"{"time":"2026-03-01T12:00:00Z","type":"request"}"#, false),
+            ("some INFO", false),
+        ] {
+            assert_eq!(is_server_log(line.as_bytes()), expected, "{line}");
         }
     }
 }
