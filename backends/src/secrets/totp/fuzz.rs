@@ -13,8 +13,6 @@ pub fn rewrite_url(text: &str) -> Option<String> {
 
     key.secret = SecretBytes::new(vec![1; 20]);
     key.algorithm = "SHA1".to_owned();
-    // The first colon of a URL's label ends the issuer, even if it is escaped.
-    key.issuer.retain(|character| character != ':');
 
     Some(url::write(&key).as_str().to_owned())
 }

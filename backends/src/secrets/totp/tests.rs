@@ -248,6 +248,11 @@ fn keys_are_imported() {
             "a",
         ),
         (
+            "otpauth://totp/A%3AB:a%3Ax?secret=GEZDGNBV&issuer=A%3AB",
+            "A:B",
+            "a:x",
+        ),
+        (
             "otpauth://totp/Old:a?secret=GEZDGNBV&issuer=New",
             "New",
             "a",

@@ -50,7 +50,6 @@ pub(super) fn read(link: &Secret<String>, key: &mut Key) -> Result<Secret<String
     if let Some(issuer) = issuer {
         key.issuer = issuer.to_owned();
     }
-    key.account = account.trim_start().to_owned();
 
     let (query, _) = query.split_once('#').unwrap_or((query, ""));
     let mut secret = None;
@@ -71,6 +70,10 @@ pub(super) fn read(link: &Secret<String>, key: &mut Key) -> Result<Secret<String
             _ => {}
         }
     }
+
+    // The issuer parameter shows where an issuer that contains a colon ends.
+    let after_issuer = label.strip_prefix(&format!("{}:", key.issuer));
+    key.account = after_issuer.unwrap_or(account).trim_start().to_owned();
 
     secret.ok_or("the secret is missing")
 }
