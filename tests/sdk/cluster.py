@@ -1,4 +1,4 @@
-"""A three-node cluster with TLS and a PostgreSQL server, on loopback."""
+"""A cluster with TLS and a PostgreSQL server, on loopback."""
 
 import contextlib
 import glob
@@ -51,15 +51,19 @@ def create_certificate(directory: Path, name: str, *options: str) -> Path:
 class Cluster:
     """Sends requests with the root token, and injects faults."""
 
-    def __init__(self, binary: str, home: Path) -> None:
+    def __init__(self, binary: str, home: Path, size: int = 3) -> None:
         self.binary, self.home = binary, home
+        # Further settings of each node, and of its listener.
+        self.settings: dict[str, Any] = {}
+        self.listener_settings: dict[str, Any] = {}
         self.ca_file = create_certificate(home, "ca")
         leaf = ["-CA", "ca.crt", "-CAkey", "ca.key", "-addext", "basicConstraints=CA:FALSE"]
-        create_certificate(home, "node", *leaf, "-addext", "subjectAltName=IP:127.0.0.1")
+        names = "subjectAltName=IP:127.0.0.1,DNS:tenure.example.com"
+        create_certificate(home, "node", *leaf, "-addext", names)
         self._tls = ssl.create_default_context(cafile=self.ca_file)
-        ports = free_ports(6)
-        self.addresses = [f"https://127.0.0.1:{port}" for port in ports[:3]]
-        self._peer_ports = dict(zip(self.addresses, ports[3:], strict=True))
+        ports = free_ports(2 * size)
+        self.addresses = [f"https://127.0.0.1:{port}" for port in ports[:size]]
+        self._peer_ports = dict(zip(self.addresses, ports[size:], strict=True))
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self.root_token = self._unseal_key = ""
 
@@ -99,12 +103,12 @@ class Cluster:
             "tls_key_file": "node.key",
         }
         config = {
-            "listener": {"tcp": listener},
+            "listener": {"tcp": listener | self.listener_settings},
             "storage": {"raft": {"path": name, "node_id": name, "retry_join": joins}},
             "api_addr": address,
             "cluster_addr": f"https://{peer_address}",
         }
-        (self.home / f"{name}.json").write_text(json.dumps(config))
+        (self.home / f"{name}.json").write_text(json.dumps(config | self.settings))
         command = [self.binary, "server", f"-config={name}.json"]
         self._processes[address] = spawn(command, self.home / f"{name}.log", None, self.home)
 
@@ -161,6 +165,14 @@ class Cluster:
         process = self._processes[self.active()]
         process.kill()
         process.wait()
+
+    def restart_sealed(self, address: str) -> None:
+        """Stops a node gracefully, and starts it without unsealing it."""
+        self._processes[address].terminate()
+        self._processes[address].wait(TIMEOUT_S)
+
+        self._spawn(address)
+        wait_until("the node listens", lambda: self._status(address, "sys/seal-status"))
 
     def seal_active(self) -> None:
         self.call("PUT", "sys/seal")
