@@ -1,5 +1,6 @@
 """The runner's side of the driver protocol, which README.md describes."""
 
+import contextlib
 import json
 import select
 import subprocess
@@ -17,6 +18,7 @@ class CallError(AssertionError):
         self.message: str = error["message"]
         self.reason: str | None = error.get("reason") or None
         self.is_transient: bool = error["transient"]
+        self.maybe_applied: bool | None = error.get("maybe_applied")
 
 
 class Driver:
@@ -63,5 +65,6 @@ class Driver:
         assert self._process.returncode == 0, f"the driver exited with {self._process.returncode}"
 
     def kill(self) -> None:
-        self._process.kill()
-        self._process.wait()
+        # Leaving the block closes the pipes, and waits for the process.
+        with contextlib.suppress(BrokenPipeError), self._process:
+            self._process.kill()

@@ -122,7 +122,7 @@ async def main() -> None:
         try:
             response = {"ok": await getattr(driver, request["op"])(request) or {}}
         except tenure.TenureError as error:
-            fields = pick(vars(error), "message", "reason")
+            fields = pick(vars(error), "message", "reason", "maybe_applied")
             response = {"error": {**fields, "transient": error.is_transient}}
         print(json.dumps(response), flush=True)
     await driver.close()

@@ -71,6 +71,7 @@ func respond(result object, err error) object {
 	failure := object{"message": err.Error(), "transient": tenure.IsTransient(err)}
 	if e := new(tenure.Error); errors.As(err, &e) {
 		failure["reason"] = e.Reason
+		failure["maybe_applied"] = e.MaybeApplied
 	}
 	return object{"error": failure}
 }
