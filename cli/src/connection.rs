@@ -78,15 +78,18 @@ pub(crate) struct TlsSettings {
 
 impl TlsSettings {
     /// Returns the CA certificates to trust as PEM text, or `None` for the system's.
-    fn ca_certificates(&self) -> Result<Option<Vec<u8>>, Failure> {
+    fn ca_certificates(&self, addresses: &str) -> Result<Option<Vec<u8>>, Failure> {
+        let uses_tls = addresses.to_ascii_lowercase().contains("https://");
         let (path, pem) = match (&self.ca_cert, &self.ca_pem, &self.ca_path) {
             (Some(file), _, _) => (file, fs::read(file)),
-            (None, None, Some(directory)) => (directory, concatenate_files(Path::new(directory))),
+            (None, None, Some(directory)) if uses_tls => {
+                (directory, concatenate_files(Path::new(directory)))
+            }
             (None, pem, _) => return Ok(pem.clone().map(String::into_bytes)),
         };
 
         match pem {
-            Ok(pem) if pem.trim_ascii().is_empty() => Err(Failure::local(format!(
+            Ok(pem) if uses_tls && pem.trim_ascii().is_empty() => Err(Failure::local(format!(
                 "Error reading {path}: the CA file or directory is empty"
             ))),
             Ok(pem) => Ok(Some(pem)),
@@ -112,7 +115,7 @@ impl TlsSettings {
             path.as_ref().map(read).transpose()
         };
 
-        let ca = self.ca_certificates()?.unwrap_or_default();
+        let ca = self.ca_certificates(addresses)?.unwrap_or_default();
 
         let certificate = read(&self.client_cert)?;
         let key = read(&self.client_key)?;
@@ -225,7 +228,7 @@ impl ConnectionArgs {
         let read_error =
             |path: &str, error| Failure::local(format!("Error reading {path}: {error}"));
         let tls = self.tls(env);
-        if let Some(pem) = tls.ca_certificates()? {
+        if let Some(pem) = tls.ca_certificates(&addresses)? {
             builder = builder.ca_pem(pem);
         }
 

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use clap::{Args, Subcommand};
 use tenure_client::proto::AuditDevice;
 
-use super::common::{CommonArgs, Context, trim_slashes};
+use super::common::{CommonArgs, Context, parse_pairs, trim_slashes};
 use crate::{
-    data_input,
     failure::{Failure, code},
     output::audit_report,
 };
@@ -121,25 +120,13 @@ async fn list(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> 
     Ok(code::OK)
 }
 
-/// Parses the `key=value` options of a device, reading any files that they name.
-pub(super) async fn parse_options(
-    arguments: &[String],
-) -> Result<BTreeMap<String, String>, Failure> {
-    let fields = data_input::fields(arguments).await?;
-
-    fields
-        .into_iter()
-        .map(|(key, value)| match serde_json::from_str(value.get()) {
-            Ok(text) => Ok((key, text)),
-            Err(_) => Err(Failure::local(format!(
-                "Error: the option {key:?} must be a single string"
-            ))),
-        })
-        .collect()
+/// Parses the `key=value` options of a device. Values are literal, as in `prefix=@cee:`.
+pub(super) fn parse_options(arguments: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+    parse_pairs("options", arguments)
 }
 
 async fn enable(args: EnableArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let options = parse_options(&args.options).await?;
+    let options = parse_options(&args.options)?;
     let path = trim_slashes(args.path.as_deref().unwrap_or(&args.kind));
     let device = AuditDevice {
         path: path.to_owned(),

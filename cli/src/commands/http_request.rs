@@ -44,7 +44,7 @@ pub(super) async fn translate(
             HttpRequest::new(Operation::Delete, args.path.trim_start_matches('/'))
         }
         Command::Status(_) => HttpRequest::read("sys/seal-status"),
-        Command::Audit(command) => translate_audit(command).await?,
+        Command::Audit(command) => translate_audit(command)?,
         Command::Policy(command) => translate_policy(command).await?,
         Command::Auth(AuthCommand::Mounts(command)) => {
             mounts::http_request::translate(Kind::Auth, command)?
@@ -58,7 +58,7 @@ pub(super) async fn translate(
     })
 }
 
-async fn translate_audit(command: AuditCommand) -> Result<HttpRequest, Failure> {
+fn translate_audit(command: AuditCommand) -> Result<HttpRequest, Failure> {
     let device = |path: &str| format!("sys/audit/{}", path.trim_matches('/'));
     Ok(match command {
         AuditCommand::List(_) => HttpRequest::read("sys/audit"),
@@ -67,7 +67,7 @@ async fn translate_audit(command: AuditCommand) -> Result<HttpRequest, Failure> 
             json!({
                 "type": args.kind,
                 "description": args.description,
-                "options": audit::parse_options(&args.options).await?,
+                "options": audit::parse_options(&args.options)?,
             }),
         ),
         AuditCommand::Disable(args) => HttpRequest::new(Operation::Delete, device(&args.path)),

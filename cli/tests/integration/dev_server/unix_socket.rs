@@ -1,6 +1,6 @@
 //! `unix://` addresses, here those of an agent.
 
-use crate::dev_server::DevServer;
+use crate::dev_server::{APPROLE, DevServer};
 
 /// Starts an agent with a cache, and points the CLI at its socket.
 const AGENT: &str = r#"
@@ -33,8 +33,9 @@ fn commands_reach_a_unix_socket() {
 fn a_new_client_reaches_the_cache_while_the_server_is_down() {
     let server = DevServer::start();
     let script = format!(
-        "{AGENT}create() {{ tenure token create -orphan -policy=default -ttl=1h -field=token; }}
-         create >first; kill -STOP {}; create >second; cmp first second",
+        "{APPROLE}{AGENT}
+         login() {{ tenure write -field=token auth/approle/login role_id=app secret_id=@secret-id; }}
+         login >first; kill -STOP {}; login >second; cmp first second",
         server.process.id()
     );
 

@@ -50,7 +50,7 @@ fn contradictory_arguments_are_rejected() {
             "run -method=approle -login a=1 -login a=2 -env=A=secret/a#k -- true",
             "two values",
         ),
-        ("audit enable file file_path=a file_path=b", "single string"),
+        ("audit enable file file_path=a file_path=b", "two values"),
         ("lease revoke -f -prefix=false a", "--prefix"),
         ("operator generate-root -decode=- -otp=-", "only one"),
         (
