@@ -28,7 +28,8 @@ const CONNECTION_HINTS: [(&[&str], &str); 4] = [
 
 /// Returns a warning if the request was interrupted after the server may have received it.
 pub(crate) fn for_outcome(error: &Error) -> Option<&'static str> {
-    let was_interrupted = matches!(error.code(), Code::Unavailable | Code::DeadlineExceeded);
+    let was_interrupted = matches!(error.code(), Code::Unavailable | Code::DeadlineExceeded)
+        && !error.is_watch_buffered();
 
     (was_interrupted && error.applied() == Applied::Maybe).then_some(
         "The outcome is unknown. If this command makes a change, it may have been applied, so \
@@ -72,7 +73,7 @@ pub(crate) fn for_error(error: &Error) -> Option<&'static str> {
             "To restore it anyway, add -force. Make sure that you have the key shares and a \
              token from the time the snapshot was saved.",
         ),
-        (_, Code::DeadlineExceeded) => Some(
+        (_, Code::DeadlineExceeded) if !error.is_watch_buffered() => Some(
             "The server did not respond in time. It may be overloaded, or the cluster may have \
              lost quorum. Run `tenure status` and check the HA Mode and Problem rows.",
         ),

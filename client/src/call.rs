@@ -39,8 +39,6 @@ pub(crate) const VAULT_REQUEST_HEADER: &str = "x-vault-request";
 /// A header that controls whether a node waits for an active node. With "false", the node fails
 /// immediately. With "election", it waits only while it can reach a quorum.
 const WAIT_FOR_READY: &str = "x-tenure-wait-for-ready";
-/// Part of the server's message when a certificate login or renewal has no certificate.
-const NO_CLIENT_CERTIFICATE: &str = "no TLS client certificate";
 
 /// A client for one Tenure cluster. Clones are cheap and share their connections.
 #[derive(Clone)]
@@ -225,17 +223,33 @@ impl Client {
                 return Err(error.with_time_limit(self.settings.deadline));
             }
 
-            // Abandoning a slow read helps only if another attempt can follow.
+            // Abandoning a slow read or probe helps only if another attempt can follow.
             let is_last_attempt = (attempt + 1) % count == 0
                 && start.elapsed().saturating_add(attempt_limit.get()) >= window;
+            let read_timeout = if is_last_attempt {
+                remaining
+            } else {
+                remaining.min(attempt_limit.get())
+            };
+
+            let ready = node.ready(read_timeout).await;
+            let remaining = expires_at.saturating_duration_since(Instant::now());
             let attempt_timeout = match idempotency {
-                Idempotency::Repeatable if !is_last_attempt => remaining.min(attempt_limit.get()),
-                _ => remaining,
+                Idempotency::Repeatable => remaining.min(read_timeout),
+                Idempotency::Once => remaining,
             };
 
             let request = self.request(message.clone(), token.as_deref(), attempt_timeout)?;
-            let sending = node.attempt(idempotency, send(node.transport(), request));
-            let error = match timeout(attempt_timeout, sending).await {
+            let outcome = match ready {
+                Ok(()) => {
+                    let sending = node.attempt(idempotency, send(node.transport(), request));
+                    let outcome = timeout(attempt_timeout, sending).await;
+                    outcome.map_err(|_| Error::deadline(attempt_timeout, &node.address))
+                }
+                Err(error) => Err(error),
+            };
+
+            let error = match outcome {
                 Ok(Ok(response)) => {
                     if scope == Scope::Cluster {
                         self.preferred.store(index, Ordering::Relaxed);
@@ -253,10 +267,8 @@ impl Client {
                     resends += 1;
                     continue;
                 }
-                Ok(Err(status)) => {
-                    self.explain_fallback(Error::from_status(&status, &node.address))
-                }
-                Err(_) => Error::deadline(attempt_timeout, &node.address),
+                Ok(Err(status)) => node.call_error(&status),
+                Err(error) => error,
             };
 
             if scope == Scope::Cluster && may_retry(Idempotency::Repeatable, &error) {
@@ -372,18 +384,6 @@ impl Client {
         node.is_some_and(|node| node.transport().is_fallback())
     }
 
-    /// Adds the cause to the server's complaint about a missing client certificate.
-    fn explain_fallback(&self, error: Error) -> Error {
-        if error.message().contains(NO_CLIENT_CERTIFICATE) && self.used_fallback(&error) {
-            return error.with_fallback_note(
-                "the server ignores client certificates over gRPC-Web, so connect to a node \
-                 directly or through a TCP load balancer",
-            );
-        }
-
-        error
-    }
-
     /// Makes the next call or stream start at the next address.
     pub(crate) fn prefer_next(&self) {
         let next = (self.preferred.load(Ordering::Relaxed) + 1) % self.nodes.len().max(1);
@@ -405,7 +405,12 @@ impl Client {
         let Some(node) = self.node(index) else {
             return Err(Error::config("no server address is configured"));
         };
-        let attempt_timeout = limit.get().min(self.settings.deadline);
+
+        let start = Instant::now();
+        node.ready(limit.get().min(self.settings.deadline)).await?;
+
+        let remaining = self.settings.deadline.saturating_sub(start.elapsed());
+        let attempt_timeout = limit.get().min(remaining);
         let mut metadata = MetadataMap::new();
         self.add_common_metadata(&mut metadata);
         let stream_metadata = StreamMetadata(self.token(), metadata);

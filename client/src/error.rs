@@ -109,6 +109,12 @@ impl Error {
             )
     }
 
+    /// Returns whether a watch timed out behind a proxy that does not forward HTTP/2. If that proxy
+    /// buffers responses, no watch works through it, so poll as well.
+    pub fn is_watch_buffered(&self) -> bool {
+        self.kind() == ErrorKind::Deadline && self.message().contains(FALLBACK_NOTE)
+    }
+
     /// Returns whether the call may succeed later or on another node: the cluster is unreachable,
     /// has no active node, or is rate limiting. This does not mean that a write is safe to retry;
     /// see [`Error::applied`].
@@ -198,6 +204,13 @@ impl Error {
             Applied::Maybe,
         );
         error.0.address = Some(address.to_owned());
+        error
+    }
+
+    /// Like [`Self::deadline`], for a call that was not sent because a probe had no response.
+    pub(crate) fn probe_timeout(waited: Duration, address: &str) -> Self {
+        let mut error = Self::deadline(waited, address);
+        error.0.applied = Applied::No;
         error
     }
 
@@ -437,7 +450,7 @@ fn is_go_away(error: &(dyn StdError + 'static)) -> bool {
 }
 
 /// Joins an error's causes into one line, because tonic's own message is only "transport error".
-fn cause_chain(status: &Status) -> String {
+pub(crate) fn cause_chain(status: &Status) -> String {
     let mut message = String::new();
     for error in causes(status).filter(|error| !is_wrapper(*error)) {
         let text = describe(error);

@@ -77,7 +77,13 @@ pub const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// The time after which a client that uses gRPC-Web tries gRPC again.
 pub const FALLBACK_ROUTE_MS: u64 = 600_000;
 /// The time after which an inconclusive probe of an address is repeated.
-pub const UNCERTAIN_ROUTE_MS: u64 = 1_000;
+pub const UNCERTAIN_ROUTE_MS: u64 = 5_000;
+/// The time without a result after which the probes of an address are sent again.
+pub const NEGOTIATION_INTERVAL_MS: u64 = 2_000;
+/// The time after which probes without a response are abandoned.
+pub const NEGOTIATION_MS_MAX: u64 = 60_000;
+/// How much longer than the earlier probes the last one may take.
+pub const LAST_PROBE_MARGIN_MS: u64 = 1_000;
 /// The time that a gRPC-Web response waits for the end of its body after the trailers.
 pub const BODY_END_WAIT_MS: u64 = 100;
 /// The maximum number of idle HTTP/1.1 connections to one address.

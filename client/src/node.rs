@@ -6,14 +6,21 @@ use std::{
     time::Duration,
 };
 
-use tokio::{runtime::Handle, time::Instant};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, timeout},
+};
 use tonic::Status;
 
 use crate::{
+    error::Error,
     limits::IDLE_CHECK_AFTER_MS,
     retry::{Idempotency, random_u64},
     transport::{Endpoints, Transport, is_transport_failure},
 };
+
+/// Part of the server's message when a certificate login or renewal has no certificate.
+const NO_CLIENT_CERTIFICATE: &str = "no TLS client certificate";
 
 pub(crate) struct Node {
     pub(crate) address: String,
@@ -42,6 +49,14 @@ impl Node {
         self.current().0.clone()
     }
 
+    /// Waits until it is known how to reach the node. After a failure, any call is safe to retry.
+    pub(crate) async fn ready(&self, limit: Duration) -> Result<(), Error> {
+        match timeout(limit, self.transport().ready()).await {
+            Ok(ready) => ready.map_err(|status| Error::from_status(&status, &self.address)),
+            Err(_) => Err(Error::probe_timeout(limit, &self.address)),
+        }
+    }
+
     /// Awaits `call`, which must send nothing until it is polled.
     ///
     /// A call on an idle connection triggers a ping, and a late reply closes the connection. A
@@ -63,6 +78,22 @@ impl Node {
         result
     }
 
+    /// Converts a call's status, and adds the cause if gRPC-Web hid the client certificate.
+    pub(crate) fn call_error(&self, status: &Status) -> Error {
+        let error = Error::from_status(status, &self.address);
+        let transport = self.transport();
+        if !error.message().contains(NO_CLIENT_CERTIFICATE) || !transport.is_fallback() {
+            return error;
+        }
+
+        // Passing failures of gRPC may have caused the fallback.
+        transport.forget_route();
+        error.with_fallback_note(
+            "the server ignores client certificates over gRPC-Web, so connect to a node directly \
+             or through a TCP load balancer",
+        )
+    }
+
     fn is_idle(&self) -> bool {
         let limit = Duration::from_millis(IDLE_CHECK_AFTER_MS);
         self.responded_at().is_some_and(|at| at.elapsed() >= limit)
@@ -77,7 +108,7 @@ impl Node {
         let mut current = self.current();
         if current.1.elapsed() >= min_age.saturating_add(jitter) {
             let _in_runtime = self.runtime.enter();
-            *current = (Transport::new(&self.endpoints), Instant::now());
+            *current = (current.0.reconnected(&self.endpoints), Instant::now());
         }
     }
 

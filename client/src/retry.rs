@@ -37,7 +37,7 @@ pub(crate) fn may_retry(idempotency: Idempotency, error: &Error) -> bool {
     let safe = idempotency == Idempotency::Repeatable || error.applied() == Applied::No;
     match error.kind() {
         ErrorKind::Connect => true,
-        ErrorKind::Transport | ErrorKind::Deadline => idempotency == Idempotency::Repeatable,
+        ErrorKind::Transport | ErrorKind::Deadline => safe,
         // Retrying does not help against a quota.
         ErrorKind::Server if matches!(error.reason(), Some("QUOTA_EXCEEDED" | "RATE_LIMITED")) => {
             false

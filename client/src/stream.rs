@@ -1,7 +1,10 @@
 //! A server stream that is reopened on any node after a failure. The lease watch and the kv watch
 //! build on it, and supply the request that resumes them.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use http::uri::PathAndQuery;
 use prost::bytes::Bytes;
@@ -57,7 +60,6 @@ impl ResumingStream {
         let deadline = self.client.deadline();
         let mut retry_cutoff = Instant::now() + deadline;
         let mut failures = 0;
-        let mut may_be_buffered = false;
         let mut round = Round::default();
         let mut open_limit = self.client.attempt_limit();
 
@@ -85,13 +87,10 @@ impl ResumingStream {
                 return Err(error);
             }
 
-            // Failing over discards the connection, and with it what is known about the proxy.
-            may_be_buffered |= self.client.used_fallback(&error);
-
             self.client.fail_over_after(&error);
             let is_slow_to_open = was_opening && error.code() == Code::DeadlineExceeded;
             if !self.retries && !is_slow_to_open {
-                return Err(explain_timeout(error, may_be_buffered));
+                return Err(self.explain_timeout(error));
             }
             round.record(&error, self.client.addresses().count())?;
             if was_opening {
@@ -102,13 +101,27 @@ impl ResumingStream {
             let next = Instant::now() + backoff(failures);
             failures += 1;
             if next >= retry_cutoff {
-                return Err(explain_timeout(
-                    error.with_time_limit(deadline),
-                    may_be_buffered,
-                ));
+                return Err(self.explain_timeout(error.with_time_limit(deadline)));
             }
             sleep_until(next).await;
         }
+    }
+
+    fn explain_timeout(&self, error: Error) -> Error {
+        static WARNING: Once = Once::new();
+
+        if error.kind() != ErrorKind::Deadline || !self.client.used_fallback(&error) {
+            return error;
+        }
+
+        // Background tasks retry their watches without reporting each failure.
+        let error =
+            error.with_fallback_note("a watch needs a proxy that does not buffer responses");
+        WARNING.call_once(|| {
+            tracing::warn!(%error, "a watch timed out; changes and revocations may be noticed late");
+        });
+
+        error
     }
 
     async fn receive<R: Rpc>(
@@ -137,14 +150,6 @@ impl ResumingStream {
         };
         self.open.insert(stream).receive().await
     }
-}
-
-fn explain_timeout(error: Error, may_be_buffered: bool) -> Error {
-    if may_be_buffered && error.kind() == ErrorKind::Deadline {
-        return error.with_fallback_note("a watch needs a proxy that does not buffer responses");
-    }
-
-    error
 }
 
 impl OpenStream {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tenure_client::proto::{WatchRequest, lease_event::Subject};
 use tenure_client::{Client, INVALID_TOKEN};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::limits::{TOKEN_POLL_MS, TOKEN_WATCH_RETRY_MS};
 use crate::wait::jitter;
@@ -35,6 +35,13 @@ pub(super) async fn wait_until_revoked(client: &Client, accessor: &str) {
             }
             Ok(_) => {}
             Err(error) if error.reason() == Some(INVALID_TOKEN) => return,
+            Err(error) if error.is_watch_buffered() => {
+                // Poll once, and then try the watch again.
+                let interval = Duration::from_millis(TOKEN_POLL_MS);
+                if timeout(interval + interval / 4, poll(client)).await.is_ok() {
+                    return;
+                }
+            }
             Err(error) if error.is_transient() || error.is_untrusted_certificate() => {
                 let wait = Duration::from_millis(TOKEN_WATCH_RETRY_MS);
                 sleep(wait + jitter(wait)).await;

@@ -21,7 +21,12 @@ const HUNG: Reply = Reply::After(Duration::from_secs(3_600));
 
 fn client(nodes: u16) -> Client {
     let addresses = (1..=nodes).map(|port| format!("http://127.0.0.1:{port}"));
-    Client::builder().addresses(addresses).build().unwrap()
+    let client = Client::builder().addresses(addresses).build().unwrap();
+    for node in client.nodes.iter() {
+        node.transport().assume_grpc();
+    }
+
+    client
 }
 
 /// Makes a call whose attempts get `replies` in turn. Returns whether it succeeded, and how many

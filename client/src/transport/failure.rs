@@ -5,7 +5,7 @@ use std::{error::Error, fmt, sync::Arc};
 use http::StatusCode;
 use tonic::{ConnectError, Status};
 
-use crate::error::causes;
+use crate::error::{cause_chain, causes};
 
 /// Explains why a call went through gRPC-Web.
 pub(crate) const FALLBACK_NOTE: &str =
@@ -25,11 +25,6 @@ impl BadResponse {
     /// Returns the bad response that caused `status`, if one did.
     pub(super) fn find(status: &Status) -> Option<&Self> {
         causes(status).find_map(|cause| cause.downcast_ref())
-    }
-
-    /// Returns whether the proxy has no server for the moment.
-    pub(super) fn is_outage(&self) -> bool {
-        matches!(self, Self::Status(status) if is_gateway_error(*status))
     }
 }
 
@@ -51,8 +46,8 @@ impl fmt::Display for BadResponse {
             ),
             Self::Malformed(problem) => write!(f, "invalid gRPC-Web response: {problem}"),
             Self::GrpcWebRejected => f.write_str(
-                "the server behind the proxy rejects gRPC-Web, as an agent does, and a server up \
-                 to 0.5.0 without ui = true; make the proxy forward HTTP/2",
+                "the server behind the proxy rejects gRPC-Web: agents do not support it, and \
+                 servers up to 0.5.0 need ui = true; make the proxy forward HTTP/2",
             ),
         }
     }
@@ -72,7 +67,7 @@ pub(super) struct FallbackFailure(pub(super) Status);
 
 impl fmt::Display for FallbackFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{FALLBACK_NOTE} and failed")
+        write!(f, "{} ({FALLBACK_NOTE})", cause_chain(&self.0))
     }
 }
 

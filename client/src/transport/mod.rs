@@ -7,10 +7,11 @@ mod grpc_web;
 mod http1;
 mod negotiate;
 mod response;
+mod routing;
 
 use std::{
     future::poll_fn,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -28,7 +29,8 @@ pub(crate) use grpc_web::Unbuffered;
 use http1::Http1Client;
 pub(crate) use http1::Http1Endpoint;
 pub use negotiate::PROBE_HEADER;
-use negotiate::{Framing, HttpVersion, Route};
+use negotiate::{Framing, HttpVersion};
+use routing::Routing;
 
 /// The client's user agent.
 pub(crate) const USER_AGENT: &str = concat!("tenure-client/", env!("CARGO_PKG_VERSION"));
@@ -49,20 +51,32 @@ pub(crate) struct Transport(Arc<Shared>);
 struct Shared {
     http2: Channel,
     http1: Option<Http1Client>,
-    route: Mutex<Option<Route>>,
-    /// Makes concurrent calls share one negotiation.
-    negotiation: tokio::sync::Mutex<()>,
+    routing: Routing,
 }
 
 impl Transport {
     /// Creates a transport that connects on first use. Must be called within a Tokio runtime.
     pub(crate) fn new(endpoints: &Endpoints) -> Self {
+        Self::with_routing(endpoints, Routing::default())
+    }
+
+    /// Like [`Self::new`], but shares the route with this transport.
+    pub(crate) fn reconnected(&self, endpoints: &Endpoints) -> Self {
+        self.allow_negotiation();
+        Self::with_routing(endpoints, self.0.routing.clone())
+    }
+
+    fn with_routing(endpoints: &Endpoints, routing: Routing) -> Self {
         Self(Arc::new(Shared {
             http2: endpoints.http2.connect_lazy(),
             http1: endpoints.http1.as_ref().map(Http1Endpoint::client),
-            route: Mutex::default(),
-            negotiation: tokio::sync::Mutex::default(),
+            routing,
         }))
+    }
+
+    /// Waits until the route is known. Nothing but probes is sent.
+    pub(crate) async fn ready(&self) -> Result<(), Status> {
+        self.route().await.map(drop)
     }
 
     /// Sends a gRPC or HTTP request.
@@ -80,7 +94,7 @@ impl Transport {
                 let sending = Box::pin(self.send_grpc_web(route.version, request));
                 (sending.await, true)
             }
-            Framing::Unsupported(cause) => return Err(failure::not_sent(cause)),
+            Framing::Unsupported(cause) => (Err(failure::not_sent(cause)), false),
         };
 
         response::monitor(response, self, is_fallback)
@@ -89,7 +103,7 @@ impl Transport {
     /// Checks that the connection still works. A failure is reported as a request that was not sent.
     pub(crate) async fn check(&self) -> Result<(), Status> {
         // Without a route, the next request starts with a probe anyway.
-        let Some(route) = self.current_route() else {
+        let Some(route) = self.0.routing.borrow().current_route() else {
             return Ok(());
         };
 
@@ -101,37 +115,8 @@ impl Transport {
 
     /// Returns whether calls are sent as gRPC-Web.
     pub(crate) fn is_fallback(&self) -> bool {
-        let route = self.route_slot();
-        matches!(&*route, Some(route) if matches!(route.framing, Framing::GrpcWeb))
-    }
-
-    async fn route(&self) -> Result<Route, Status> {
-        if let Some(route) = self.current_route() {
-            return Ok(route);
-        }
-
-        let _negotiating = self.0.negotiation.lock().await;
-        if let Some(route) = self.current_route() {
-            return Ok(route);
-        }
-
-        let route = Box::pin(self.negotiate()).await;
-        let route = route.map_err(failure::not_sent)?;
-        *self.route_slot() = Some(route.clone());
-        Ok(route)
-    }
-
-    fn current_route(&self) -> Option<Route> {
-        self.route_slot().clone().filter(Route::is_current)
-    }
-
-    /// Makes the next request start with a probe, because the proxy may be down or have changed.
-    fn forget_route(&self) {
-        *self.route_slot() = None;
-    }
-
-    fn route_slot(&self) -> MutexGuard<'_, Option<Route>> {
-        self.0.route.lock().unwrap_or_else(PoisonError::into_inner)
+        let routing = self.0.routing.borrow();
+        matches!(routing.last_route(), Some(route) if matches!(route.framing, Framing::GrpcWeb))
     }
 
     async fn send_grpc(&self, request: Request<Body>) -> Result<Response<Body>, Status> {

@@ -13,15 +13,18 @@ use http_body_util::{BodyExt, Full};
 use prost::bytes::Bytes;
 use rustls::AlertDescription::NoApplicationProtocol;
 use tenure_proto::{Rpc, v1};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tonic::{Code, ConnectError, Status, body::Body};
 
-use super::{GRPC, Transport, failure::BadResponse};
+use super::{
+    GRPC, Transport,
+    failure::{BadResponse, is_gateway_error},
+};
 use crate::{
     call::VAULT_REQUEST_HEADER,
     error::{causes, tls_error},
     health::HEALTH_CHECK,
-    limits::{FALLBACK_ROUTE_MS, UNCERTAIN_ROUTE_MS},
+    limits::{FALLBACK_ROUTE_MS, LAST_PROBE_MARGIN_MS, UNCERTAIN_ROUTE_MS},
 };
 
 /// The request header of a call that only tests the connection. An agent responds to such a health
@@ -63,86 +66,95 @@ enum Probe {
 
 impl Transport {
     pub(super) async fn negotiate(&self) -> Result<Route, Status> {
-        let grpc_failure = match self.probe_grpc(Probe::Health).await {
-            Ok(route) => return Ok(route),
-            Err(failure) => failure,
-        };
-
-        let rejects_http2 = matches!(
-            tls_error(&grpc_failure),
-            Some(rustls::Error::AlertReceived(NoApplicationProtocol))
-        );
-        let version = if BadResponse::find(&grpc_failure).is_some() {
-            HttpVersion::Two
-        } else if self.0.http1.is_some() && (rejects_http2 || !is_unreachable(&grpc_failure)) {
-            HttpVersion::One
-        } else {
-            return Err(grpc_failure);
-        };
-
-        let framing = match self.probe_grpc_web(version).await {
-            Ok(()) => Framing::GrpcWeb,
-            Err(failure) => match BadResponse::find(&failure) {
-                Some(response) if response.is_outage() => return Err(failure),
-                Some(_) => Framing::Unsupported(failure),
-                None if rejects_http2 => return Err(failure),
-                None => return Err(grpc_failure),
-            },
-        };
-
-        // The first probe may have met a node that was stopping, or a proxy's rule for its path.
-        if !rejects_http2 && let Ok(route) = self.probe_grpc(Probe::SealStatus).await {
-            return Ok(route);
+        if self.0.http1.is_none() {
+            return Ok(Route::direct());
         }
 
-        Ok(Route::fallback(version, framing))
+        let started = Instant::now();
+        let version = match self.probe_grpc(Probe::Health).await {
+            Ok(code @ (Code::Ok | Code::Unavailable | Code::DeadlineExceeded)) => {
+                return Ok(Route::grpc(Probe::Health, code));
+            }
+            // An error has no trailers to lose, and may be the proxy's own.
+            Ok(_) => HttpVersion::Two,
+            Err(failure) if BadResponse::find(&failure).is_some() => HttpVersion::Two,
+            Err(failure) if rejects_http2(&failure) => {
+                let web = self.probe_grpc_web(HttpVersion::One).await;
+                return Route::fallback(HttpVersion::One, web, FALLBACK_ROUTE_MS);
+            }
+            Err(failure) if is_unreachable(&failure) => return Err(failure),
+            Err(_) => HttpVersion::One,
+        };
+
+        let web = self.probe_grpc_web(version).await;
+
+        // The first probe may have met a node that was stopping, or a proxy's rule for its path.
+        let limit = started.elapsed() + Duration::from_millis(LAST_PROBE_MARGIN_MS);
+        let grpc = timeout(limit, self.probe_grpc(Probe::SealStatus)).await;
+
+        match grpc {
+            Ok(Ok(code)) if code == Code::Ok || !matches!(web, Ok(Code::Ok)) => {
+                Ok(Route::grpc(Probe::SealStatus, code))
+            }
+            Ok(Err(failure)) if !is_outage(&failure) => {
+                Route::fallback(version, web, FALLBACK_ROUTE_MS).map_err(|_| failure)
+            }
+            _ => Route::fallback(version, web, UNCERTAIN_ROUTE_MS),
+        }
     }
 
     /// Repeats the probe that found `route`.
     pub(super) async fn probe_route(&self, route: &Route) -> Result<(), Status> {
         match route.framing {
             Framing::Grpc => self.probe_grpc(route.probe).await.map(drop),
-            Framing::GrpcWeb => self.probe_grpc_web(route.version).await,
+            Framing::GrpcWeb => self.probe_grpc_web(route.version).await.map(drop),
             Framing::Unsupported(_) => Ok(()),
         }
     }
 
-    async fn probe_grpc(&self, probe: Probe) -> Result<Route, Status> {
-        let code = read_code(self.send_grpc(probe.request()).await?).await?;
-
-        // An error has no trailers to lose, so it proves little. These errors soon pass.
-        let is_uncertain = matches!(
-            code,
-            Code::Unavailable | Code::ResourceExhausted | Code::DeadlineExceeded
-        );
-
-        Ok(Route {
-            version: HttpVersion::Two,
-            framing: Framing::Grpc,
-            probe,
-            expires_at: is_uncertain.then(|| after(UNCERTAIN_ROUTE_MS)),
-        })
+    async fn probe_grpc(&self, probe: Probe) -> Result<Code, Status> {
+        read_code(self.send_grpc(probe.request()).await?).await
     }
 
-    async fn probe_grpc_web(&self, version: HttpVersion) -> Result<(), Status> {
+    async fn probe_grpc_web(&self, version: HttpVersion) -> Result<Code, Status> {
         let sending = self.send_grpc_web(version, Probe::SealStatus.request());
-        read_code(sending.await?).await.map(drop)
+        read_code(sending.await?).await
     }
 }
 
 impl Route {
-    fn fallback(version: HttpVersion, framing: Framing) -> Self {
-        let lifetime_ms = match framing {
-            Framing::Unsupported(_) => UNCERTAIN_ROUTE_MS,
-            _ => FALLBACK_ROUTE_MS,
+    /// Returns the route to an address that has no proxy.
+    pub(super) fn direct() -> Self {
+        Self::grpc(Probe::Health, Code::Ok)
+    }
+
+    fn grpc(probe: Probe, code: Code) -> Self {
+        Self {
+            version: HttpVersion::Two,
+            framing: Framing::Grpc,
+            probe,
+            expires_at: (code != Code::Ok).then(|| after(UNCERTAIN_ROUTE_MS)),
+        }
+    }
+
+    /// Returns the route that a gRPC-Web probe found. Fails if the probe got no HTTP response.
+    fn fallback(
+        version: HttpVersion,
+        probed: Result<Code, Status>,
+        lifetime_ms: u64,
+    ) -> Result<Self, Status> {
+        let (framing, lifetime_ms) = match probed {
+            Ok(_) => (Framing::GrpcWeb, lifetime_ms),
+            Err(failure) if BadResponse::find(&failure).is_none() => return Err(failure),
+            Err(failure) => (Framing::Unsupported(failure), UNCERTAIN_ROUTE_MS),
         };
 
-        Self {
+        Ok(Self {
             version,
             framing,
             probe: Probe::SealStatus,
             expires_at: Some(after(lifetime_ms)),
-        }
+        })
     }
 
     pub(super) fn is_current(&self) -> bool {
@@ -185,6 +197,21 @@ async fn read_code(response: Response<Body>) -> Result<Code, Status> {
 
         let frame = body.frame().await.ok_or(BadResponse::MissingTrailers)??;
         fields = frame.into_trailers().unwrap_or_default();
+    }
+}
+
+fn rejects_http2(failure: &Status) -> bool {
+    matches!(
+        tls_error(failure),
+        Some(rustls::Error::AlertReceived(NoApplicationProtocol))
+    )
+}
+
+/// Returns whether the failure says nothing about the protocols that the address supports.
+fn is_outage(failure: &Status) -> bool {
+    match BadResponse::find(failure) {
+        Some(BadResponse::Status(status)) => is_gateway_error(*status),
+        _ => is_unreachable(failure),
     }
 }
 

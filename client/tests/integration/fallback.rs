@@ -46,12 +46,13 @@ async fn a_first_write_is_sent_once() {
 }
 
 #[tokio::test]
-async fn concurrent_calls_share_one_probe() {
+async fn concurrent_calls_share_their_probes() {
     let (proxy, client) = start(Front::Tls).await;
 
-    try_join_all((0..8).map(|_| write(&client))).await.unwrap();
+    try_join_all((0..32).map(|_| write(&client))).await.unwrap();
 
-    assert_eq!(proxy.state().probes, 1);
+    // A probe that takes seconds is sent again.
+    assert!(proxy.state().probes < 32);
 }
 
 #[tokio::test]
@@ -236,4 +237,40 @@ async fn a_buffered_watch_names_the_proxy() {
     let mut watch = client.watch(proto::WatchRequest::default());
 
     assert_names_the_proxy(&watch.next().await.unwrap_err());
+}
+
+#[tokio::test]
+async fn a_proxys_own_status_does_not_prove_that_grpc_works() {
+    let (proxy, client) = start(Front::Http2).await;
+    proxy.state().unrouted_paths = Some("/grpc.");
+
+    write(&client).await.unwrap();
+
+    assert_eq!(proxy.state().calls, [GRPC_WEB]);
+}
+
+#[tokio::test]
+async fn a_probe_at_a_hung_node_does_not_block_calls() {
+    let writes = (1..=3).map(async |number| {
+        let (proxy, client) = start(Front::Http2).await;
+        proxy.state().hung_probe = Some(number);
+
+        write(&client.with_retry_window(Duration::ZERO)).await
+    });
+
+    try_join_all(writes).await.unwrap();
+}
+
+#[tokio::test]
+async fn http_is_relayed_although_the_probes_fail() {
+    let (proxy, client) = start(Front::Http2).await;
+    proxy.state().outage = 3;
+    let request = Request::get("/v1/secret/app").header("content-type", "application/json");
+    let request = request.body(Bytes::new()).unwrap();
+
+    let client = client.with_retry_window(Duration::ZERO);
+    let deadline = time_limit(Duration::from_secs(10));
+    client.relay(&request, false, deadline).await.unwrap();
+
+    assert_eq!(proxy.state().calls, ["application/json"]);
 }

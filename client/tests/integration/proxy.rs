@@ -54,6 +54,10 @@ pub struct State {
     pub rejects_grpc_web: bool,
     /// The prefix of the paths whose trailers are forwarded.
     pub grpc_paths: Option<&'static str>,
+    /// The prefix of the paths that the proxy rejects with a gRPC status of its own.
+    pub unrouted_paths: Option<&'static str>,
+    /// The number of the probe, from 1, that reaches a hung node.
+    pub hung_probe: Option<usize>,
     pub probes: usize,
     /// The content type of each request that is not a probe.
     pub calls: Vec<String>,
@@ -152,6 +156,16 @@ impl Proxy {
             return response;
         }
 
+        let probes = self.state().probes;
+        if self
+            .state()
+            .hung_probe
+            .take_if(|number| *number == probes)
+            .is_some()
+        {
+            std::future::pending::<()>().await;
+        }
+
         let (mut head, body) = request.into_parts();
         head.version = Version::HTTP_2;
         head.headers.remove("host");
@@ -198,6 +212,13 @@ impl Proxy {
         if state.outage > 0 {
             state.outage -= 1;
             return Some(page(503));
+        }
+
+        if state
+            .unrouted_paths
+            .is_some_and(|prefix| request.uri().path().starts_with(prefix))
+        {
+            return Some(tonic::Status::unimplemented("").into_http());
         }
 
         let rejection = Response::builder().status(415).header("grpc-status", "12");

@@ -100,8 +100,8 @@ fn grpc_web_rejection(is_cross_origin: bool) -> Response<Body> {
         let status = error_status(code, "PERMISSION_DENIED", message, Applied::No);
         (StatusCode::FORBIDDEN, status)
     } else {
-        let message = "gRPC-Web needs the content type application/grpc-web+proto, and a server: \
-                       an agent does not accept it";
+        let message = "gRPC-Web requires the content type application/grpc-web+proto; agents do \
+                       not support it";
         let status = error_status(Code::Unimplemented, "UNKNOWN_METHOD", message, Applied::No);
         (StatusCode::UNSUPPORTED_MEDIA_TYPE, status)
     };

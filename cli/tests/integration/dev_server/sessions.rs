@@ -104,3 +104,21 @@ fn generic_commands_print_raw_bodies_and_the_details_of_a_list() {
         "{json}"
     );
 }
+
+#[test]
+fn a_new_client_reaches_the_agents_cache_while_the_server_is_down() {
+    let server = DevServer::start();
+    server.run(APPROLE);
+
+    server.run_with_jobs(&format!(
+        r#"echo 'cache {{}} listener "tcp" {{ address = "127.0.0.1:0", tls_disable = true }}' >agent.hcl
+           tenure agent -config=agent.hcl >log 2>&1 &
+           wait_for grep 'starting listener' log
+           export TENURE_ADDR=http://$(grep 'starting listener' log | grep -o '127.0.0.1:[0-9]*')
+
+           unset TENURE_TOKEN
+           login() {{ tenure write -field=token auth/approle/login role_id=app secret_id=@secret-id; }}
+           login >first; kill -STOP {}; login >second; cmp first second"#,
+        server.process.id()
+    ));
+}

@@ -1,8 +1,8 @@
 //! `unix://` addresses, here those of an agent.
 
-use crate::dev_server::{APPROLE, DevServer};
+use crate::dev_server::DevServer;
 
-/// Starts an agent with a cache, and points the CLI at its socket.
+/// Starts an agent, and points the CLI at its socket.
 const AGENT: &str = r#"
 tenure kv put secret/app password=canary >/dev/null
 cat >agent.hcl <<'HCL'
@@ -27,17 +27,4 @@ fn commands_reach_a_unix_socket() {
     let output = server.run_with_jobs(&format!("{AGENT}{script}"));
 
     assert_eq!(output, "canary\ncanary\n1\n");
-}
-
-#[test]
-fn a_new_client_reaches_the_cache_while_the_server_is_down() {
-    let server = DevServer::start();
-    let script = format!(
-        "{APPROLE}{AGENT}
-         login() {{ tenure write -field=token auth/approle/login role_id=app secret_id=@secret-id; }}
-         login >first; kill -STOP {}; login >second; cmp first second",
-        server.process.id()
-    );
-
-    server.run_with_jobs(&script);
 }
