@@ -90,3 +90,5 @@ pub const BODY_END_WAIT_MS: u64 = 100;
 pub const HTTP1_IDLE_CONNECTIONS_MAX: usize = 32;
 /// The time after which an idle HTTP/1.1 connection is closed.
 pub const HTTP1_IDLE_MS_MAX: u64 = 30_000;
+/// The number of times that a probe is sent while nodes reject gRPC-Web.
+pub const REJECTED_PROBES_MAX: usize = 3;

@@ -2,10 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rustls::{
-    ClientConfig,
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
-};
+use http::Uri;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject};
 use tenure_tls::{ServerVerifier, client_config_builder, without_byte_order_marks};
 use tenure_url::{HttpUrl, unix_socket_path};
 use tonic::{
@@ -19,18 +17,16 @@ use crate::{
     error::Error,
     limits::{KEEP_ALIVE_INTERVAL_MS, KEEP_ALIVE_TIMEOUT_MS},
     node::Node,
-    transport::{Endpoints, Http1Endpoint, USER_AGENT},
+    transport::{Endpoints, Http1Endpoint, Socket, USER_AGENT},
 };
 
 impl Builder {
     pub(super) fn build_node(&self, address: &str) -> Result<Node, Error> {
         let socket = unix_socket_path(address).map_err(|reason| invalid(address, reason))?;
         let mut endpoints = match socket {
-            Some(path) => Endpoints {
-                http2: Endpoint::from_shared(format!("unix://{path}"))
-                    .map_err(|error| invalid(address, &error.to_string()))?,
-                http1: None,
-            },
+            Some(path) => self
+                .unix_endpoints(path)
+                .map_err(|error| invalid(address, &error.to_string()))?,
             None => self.tcp_endpoints(address)?,
         };
 
@@ -49,6 +45,19 @@ impl Builder {
         ))
     }
 
+    fn unix_endpoints(&self, path: &str) -> Result<Endpoints, StdError> {
+        let origin = Uri::from_static("http://localhost");
+
+        Ok(Endpoints {
+            http2: Endpoint::from_shared(format!("unix://{path}"))?.origin(origin.clone()),
+            http1: Http1Endpoint {
+                origin,
+                socket: Socket::Unix(path.into()),
+                connect_timeout: self.connect_timeout,
+            },
+        })
+    }
+
     fn tcp_endpoints(&self, address: &str) -> Result<Endpoints, Error> {
         let url = HttpUrl::parse(address)
             .and_then(HttpUrl::require_no_path)
@@ -57,7 +66,7 @@ impl Builder {
         let mut http2 = Endpoint::from(url.uri().clone());
         let mut http1 = Http1Endpoint {
             origin: url.uri().clone(),
-            tls: None,
+            socket: Socket::Plaintext,
             connect_timeout: self.connect_timeout,
         };
 
@@ -71,10 +80,9 @@ impl Builder {
                 .map_err(|error| self.invalid_tls(address, &error))?;
 
             let tls = self.http1_tls(verifier, name);
-            http1.tls = Some(tls.map_err(|error| self.invalid_tls(address, &*error))?);
+            http1.socket = tls.map_err(|error| self.invalid_tls(address, &*error))?;
         }
 
-        let http1 = Some(http1);
         Ok(Endpoints { http2, http1 })
     }
 
@@ -108,11 +116,7 @@ impl Builder {
         Ok(config.assume_http2(true))
     }
 
-    fn http1_tls(
-        &self,
-        verifier: ServerVerifier,
-        name: &str,
-    ) -> Result<(Arc<ClientConfig>, ServerName<'static>), StdError> {
+    fn http1_tls(&self, verifier: ServerVerifier, name: &str) -> Result<Socket, StdError> {
         let builder = client_config_builder(verifier)?;
         let mut config = match &self.client_identity {
             None => builder.with_no_client_auth(),
@@ -126,7 +130,10 @@ impl Builder {
         };
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
 
-        Ok((Arc::new(config), ServerName::try_from(name.to_owned())?))
+        Ok(Socket::Tls(
+            Arc::new(config),
+            ServerName::try_from(name.to_owned())?,
+        ))
     }
 
     fn invalid_tls(&self, address: &str, error: &dyn std::error::Error) -> Error {

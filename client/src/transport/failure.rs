@@ -47,7 +47,8 @@ impl fmt::Display for BadResponse {
             Self::Malformed(problem) => write!(f, "invalid gRPC-Web response: {problem}"),
             Self::GrpcWebRejected => f.write_str(
                 "the server behind the proxy rejects gRPC-Web: agents do not support it, and \
-                 servers up to 0.5.0 need ui = true; make the proxy forward HTTP/2",
+                 servers up to 0.5.0 need ui = true; upgrade the server, or make the proxy \
+                 forward HTTP/2",
             ),
         }
     }
@@ -96,4 +97,11 @@ pub(super) fn not_sent(cause: impl Error + Send + Sync + 'static) -> Status {
 
 pub(crate) fn is_transport_failure(status: &Status) -> bool {
     status.source().is_some()
+}
+
+pub(super) fn rejects_grpc_web(status: &Status) -> bool {
+    matches!(
+        BadResponse::find(status),
+        Some(BadResponse::GrpcWebRejected)
+    )
 }

@@ -1,16 +1,27 @@
 //! A pool of HTTP/1.1 connections, for a proxy that does not accept HTTP/2.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    io,
+    path::PathBuf,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
 
+use futures_util::{TryFutureExt, future::BoxFuture};
 use http::{HeaderValue, Request, Response, Uri, Version, header};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector};
 use hyper_timeout::TimeoutConnector;
 use hyper_util::{
     client::legacy::{Builder, Client, ResponseFuture, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
+    rt::{TokioExecutor, TokioIo, TokioTimer},
 };
 use rustls::{ClientConfig, pki_types::ServerName};
-use tonic::{Status, body::Body};
+#[cfg(not(unix))]
+use tokio::net::TcpStream as UnixStream;
+#[cfg(unix)]
+use tokio::net::UnixStream;
+use tonic::{Status, body::Body, codegen::Service};
 
 use super::{
     USER_AGENT,
@@ -24,9 +35,17 @@ use crate::{
 /// How to connect to an address with HTTP/1.1.
 pub(crate) struct Http1Endpoint {
     pub(crate) origin: Uri,
-    /// The TLS configuration, and the name that the certificate must have.
-    pub(crate) tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
+    pub(crate) socket: Socket,
     pub(crate) connect_timeout: Duration,
+}
+
+/// The kind of connection.
+#[derive(Clone)]
+pub(crate) enum Socket {
+    Plaintext,
+    /// The TLS configuration, and the name that the certificate must have.
+    Tls(Arc<ClientConfig>, ServerName<'static>),
+    Unix(PathBuf),
 }
 
 pub(super) struct Http1Client {
@@ -34,10 +53,10 @@ pub(super) struct Http1Client {
     pool: Pool,
 }
 
-/// Each kind of pool rejects the other's scheme.
 enum Pool {
     Plaintext(Client<HttpConnector, Body>),
     Tls(Client<TimeoutConnector<HttpsConnector<HttpConnector>>, Body>),
+    Unix(Client<UnixConnector, Body>),
 }
 
 impl Http1Endpoint {
@@ -56,9 +75,10 @@ impl Http1Endpoint {
             .pool_idle_timeout(Duration::from_millis(HTTP1_IDLE_MS_MAX))
             .pool_max_idle_per_host(HTTP1_IDLE_CONNECTIONS_MAX);
 
-        let pool = match self.tls.clone() {
-            None => Pool::Plaintext(builder.build(tcp)),
-            Some((config, name)) => {
+        let pool = match self.socket.clone() {
+            Socket::Unix(path) => Pool::Unix(builder.build(UnixConnector(path))),
+            Socket::Plaintext => Pool::Plaintext(builder.build(tcp)),
+            Socket::Tls(config, name) => {
                 tcp.enforce_http(false);
                 let name = Arc::new(FixedServerNameResolver::new(name));
                 let mut tls = TimeoutConnector::new(HttpsConnector::new(tcp, config, true, name));
@@ -99,7 +119,30 @@ impl Pool {
     fn request(&self, request: Request<Body>) -> ResponseFuture {
         match self {
             Self::Plaintext(client) => client.request(request),
+            Self::Unix(client) => client.request(request),
             Self::Tls(client) => client.request(request),
         }
+    }
+}
+
+#[derive(Clone)]
+struct UnixConnector(PathBuf);
+
+impl Service<Uri> for UnixConnector {
+    type Response = TokioIo<UnixStream>;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        #[cfg(unix)]
+        let connecting = UnixStream::connect(self.0.clone());
+        #[cfg(not(unix))]
+        let connecting = std::future::ready(Err(io::Error::from(io::ErrorKind::Unsupported)));
+
+        Box::pin(connecting.map_ok(TokioIo::new))
     }
 }

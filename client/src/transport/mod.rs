@@ -27,7 +27,7 @@ use tonic::{
 pub(crate) use failure::{FALLBACK_NOTE, is_transport_failure};
 pub(crate) use grpc_web::Unbuffered;
 use http1::Http1Client;
-pub(crate) use http1::Http1Endpoint;
+pub(crate) use http1::{Http1Endpoint, Socket};
 pub use negotiate::PROBE_HEADER;
 use negotiate::{Framing, HttpVersion};
 use routing::Routing;
@@ -40,8 +40,7 @@ const GRPC: &str = "application/grpc";
 /// How to connect to one address.
 pub(crate) struct Endpoints {
     pub(crate) http2: Endpoint,
-    /// `None` for a Unix socket.
-    pub(crate) http1: Option<Http1Endpoint>,
+    pub(crate) http1: Http1Endpoint,
 }
 
 /// The connections to one address. Clones share them.
@@ -50,7 +49,7 @@ pub(crate) struct Transport(Arc<Shared>);
 
 struct Shared {
     http2: Channel,
-    http1: Option<Http1Client>,
+    http1: Http1Client,
     routing: Routing,
 }
 
@@ -69,7 +68,7 @@ impl Transport {
     fn with_routing(endpoints: &Endpoints, routing: Routing) -> Self {
         Self(Arc::new(Shared {
             http2: endpoints.http2.connect_lazy(),
-            http1: endpoints.http1.as_ref().map(Http1Endpoint::client),
+            http1: endpoints.http1.client(),
             routing,
         }))
     }
@@ -128,8 +127,8 @@ impl Transport {
         version: HttpVersion,
         request: Request<Body>,
     ) -> Result<Response<Body>, Status> {
-        if let (HttpVersion::One, Some(client)) = (version, &self.0.http1) {
-            return client.send(request).await;
+        if version == HttpVersion::One {
+            return self.0.http1.send(request).await;
         }
 
         let mut channel = self.0.http2.clone();

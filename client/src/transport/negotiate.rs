@@ -18,13 +18,13 @@ use tonic::{Code, ConnectError, Status, body::Body};
 
 use super::{
     GRPC, Transport,
-    failure::{BadResponse, is_gateway_error},
+    failure::{BadResponse, is_gateway_error, rejects_grpc_web},
 };
 use crate::{
     call::VAULT_REQUEST_HEADER,
     error::{causes, tls_error},
     health::HEALTH_CHECK,
-    limits::{FALLBACK_ROUTE_MS, LAST_PROBE_MARGIN_MS, UNCERTAIN_ROUTE_MS},
+    limits::{FALLBACK_ROUTE_MS, LAST_PROBE_MARGIN_MS, REJECTED_PROBES_MAX, UNCERTAIN_ROUTE_MS},
 };
 
 /// The request header of a call that only tests the connection. An agent responds to such a health
@@ -66,10 +66,6 @@ enum Probe {
 
 impl Transport {
     pub(super) async fn negotiate(&self) -> Result<Route, Status> {
-        if self.0.http1.is_none() {
-            return Ok(Route::direct());
-        }
-
         let started = Instant::now();
         let version = match self.probe_grpc(Probe::Health).await {
             Ok(code @ (Code::Ok | Code::Unavailable | Code::DeadlineExceeded)) => {
@@ -117,13 +113,25 @@ impl Transport {
     }
 
     async fn probe_grpc_web(&self, version: HttpVersion) -> Result<Code, Status> {
-        let sending = self.send_grpc_web(version, Probe::SealStatus.request());
-        read_code(sending.await?).await
+        let mut attempts = 1;
+        loop {
+            match self
+                .send_grpc_web(version, Probe::SealStatus.request())
+                .await
+            {
+                // During an upgrade, the proxy's next node may accept it.
+                Err(failure) if rejects_grpc_web(&failure) && attempts < REJECTED_PROBES_MAX => {
+                    attempts += 1
+                }
+                response => return read_code(response?).await,
+            }
+        }
     }
 }
 
 impl Route {
     /// Returns the route to an address that has no proxy.
+    #[cfg(test)]
     pub(super) fn direct() -> Self {
         Self::grpc(Probe::Health, Code::Ok)
     }
@@ -155,6 +163,10 @@ impl Route {
             probe: Probe::SealStatus,
             expires_at: Some(after(lifetime_ms)),
         })
+    }
+
+    pub(super) fn expire_soon(&mut self) {
+        self.expires_at = self.expires_at.map(|at| at.min(after(UNCERTAIN_ROUTE_MS)));
     }
 
     pub(super) fn is_current(&self) -> bool {

@@ -12,7 +12,10 @@ use tonic::{Status, body::Body};
 
 use super::{
     Transport,
-    failure::{BadResponse, FallbackFailure, interrupted, is_gateway_error, is_transport_failure},
+    failure::{
+        BadResponse, FallbackFailure, interrupted, is_gateway_error, is_transport_failure,
+        rejects_grpc_web,
+    },
     has_content_type, is_grpc,
 };
 use crate::{error::REQUEST_ID, relay::APPLIED_HEADER};
@@ -82,7 +85,12 @@ impl Call {
             return status;
         }
 
-        self.transport.forget_route();
+        if self.is_fallback && rejects_grpc_web(&status) {
+            self.transport.forget_route_soon();
+        } else {
+            self.transport.forget_route();
+        }
+
         if self.is_fallback {
             interrupted(FallbackFailure(status))
         } else {

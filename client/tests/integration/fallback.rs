@@ -7,6 +7,7 @@ use http::Request;
 use prost::bytes::Bytes;
 use tenure_client::{Applied, Client, Code, Error, ErrorKind, proto};
 use tenure_testing::time_limit;
+use tokio::net::UnixListener;
 
 use crate::{
     fake::{Step, error_status},
@@ -273,4 +274,36 @@ async fn http_is_relayed_although_the_probes_fail() {
     client.relay(&request, false, deadline).await.unwrap();
 
     assert_eq!(proxy.state().calls, ["application/json"]);
+}
+
+#[tokio::test]
+async fn a_write_finds_the_only_upgraded_node() {
+    for front in [Front::Http1, Front::Http2] {
+        for nodes in 2..=3 {
+            let (proxy, client) = start(front).await;
+            proxy.state().round_robin = (0..nodes).map(|node| node > 0).collect();
+
+            write(&client).await.unwrap();
+
+            assert_eq!(proxy.server.fake.state().tokens.len(), 2);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_unix_socket_falls_back_too() {
+    let proxy = Proxy::start(Front::Http1).await;
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("socket");
+    let listener = UnixListener::bind(&path).unwrap();
+    tokio::spawn(Arc::clone(&proxy).listen_on_socket(listener));
+
+    let builder = proxy
+        .builder()
+        .address(format!("unix://{}", path.display()));
+    write(&builder.build().unwrap().at(1).unwrap())
+        .await
+        .unwrap();
+
+    assert_eq!(proxy.state().calls, [GRPC_WEB]);
 }

@@ -14,7 +14,7 @@ use rustls::{ServerConfig, crypto::aws_lc_rs::default_provider, pki_types::Priva
 use tenure_client::{Builder, PROBE_HEADER, Secret};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpStream, UnixListener},
 };
 use tokio_rustls::TlsAcceptor;
 use tonic::{body::Body, transport::Channel};
@@ -52,6 +52,8 @@ pub struct State {
     /// The number of requests that get a 503 before the proxy has a server.
     pub outage: usize,
     pub rejects_grpc_web: bool,
+    /// The value of `rejects_grpc_web` for each request in turn.
+    pub round_robin: Vec<bool>,
     /// The prefix of the paths whose trailers are forwarded.
     pub grpc_paths: Option<&'static str>,
     /// The prefix of the paths that the proxy rejects with a gRPC status of its own.
@@ -123,6 +125,12 @@ impl Proxy {
     async fn listen(self: Arc<Self>, listener: TcpListener) {
         while let Ok((tcp, _)) = listener.accept().await {
             tokio::spawn(Arc::clone(&self).accept(tcp));
+        }
+    }
+
+    pub async fn listen_on_socket(self: Arc<Self>, listener: UnixListener) {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(Arc::clone(&self).serve(stream));
         }
     }
 
@@ -219,6 +227,11 @@ impl Proxy {
             .is_some_and(|prefix| request.uri().path().starts_with(prefix))
         {
             return Some(tonic::Status::unimplemented("").into_http());
+        }
+
+        if let Some(&rejects) = state.round_robin.first() {
+            state.rejects_grpc_web = rejects;
+            state.round_robin.rotate_left(1);
         }
 
         let rejection = Response::builder().status(415).header("grpc-status", "12");
