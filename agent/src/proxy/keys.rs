@@ -36,7 +36,7 @@ const AGENT_LISTENER_KEYS: &[ConfigKey] = &[
         ValueType::Flag,
         default_false,
         "Reject requests without the `X-Vault-Request: true` header. Web pages and \
-         redirects cannot set it, so this protects against SSRF.",
+         redirects cannot set it, so this protects against SSRF. Metrics need no header.",
     ),
     key(
         "role",

@@ -227,6 +227,11 @@ fn programs_call_the_cluster_through_the_agent() {
         let header = "x-vault-request: true\r\n";
         http.send("GET", health, header, "").await?.must_be(200)?;
 
+        // Only metrics need no header.
+        http.send("GET", "/agent/v1/metrics", "", "").await?.must_be(200)?;
+        http.send("POST", "/agent/v1/quit", "", "").await?.must_be(412)?;
+        http.send("POST", "/agent/v1/cache-clear", "", "").await?.must_be(412)?;
+
         // gRPC calls use the agent's token, which is never revealed.
         let client =
             Client::builder().address(format!("http://{}", fixture.tcp_address)).build()?;

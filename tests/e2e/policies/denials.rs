@@ -6,6 +6,7 @@ use tenure_client::{CapabilitiesOf, Client};
 use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use crate::http_client::Http;
+use crate::streams::grant_lease;
 use crate::{TestResult, create_token, run, single_node, stable_cluster, token_request};
 
 const MOUNTS_ONLY_POLICY: &str = r#"path "sys/mounts/*" { capabilities = ["read"] }"#;
@@ -25,7 +26,8 @@ async fn client_with_policy(
         ..token_request(policy)
     };
     let (token, accessor) = create_token(&root, request).await?;
-    Ok((cluster.node(1)?.client_with_token(&token), accessor))
+    let node = cluster.nodes.len() / 2;
+    Ok((cluster.node(node)?.client_with_token(&token), accessor))
 }
 
 /// The error names the path and the missing capability. If the caller may read the policy, it also
@@ -118,6 +120,36 @@ fn capabilities_are_explained_through_every_node() {
         let actual = http.request("POST", "sys/capabilities-accessor", &body).await?;
         let rule = actual.must_be(200)?.text("/data/rules/sys~1mounts~1a/path")?;
         ensure!(rule == "sys/mounts/*", "{rule}");
+        Ok(())
+    });
+}
+
+/// The error must not reveal whether the lease exists, or a rule that the caller cannot read.
+#[test]
+fn a_lease_error_names_the_rule_that_lacks_sudo() {
+    run(async |scenario| {
+        let cluster = single_node(scenario).await?;
+        let root = cluster.client()?;
+        let live = grant_lease(&root, "jobs", 600).await?;
+        let revoked = grant_lease(&root, "jobs", 600).await?;
+        root.revoke_lease(&revoked).await?;
+
+        let rules = r#"path "sys/leases/lookup" { capabilities = ["update"] }
+            path "sys/policies/acl/seeing" { capabilities = ["read"] }"#;
+        let hidden = "no such lease for this token; leases of other tokens require sudo";
+        let rule = r#"the deciding rule, path "sys/leases/lookup" in policy seeing, grants update"#;
+
+        for (policy, expected) in
+            [("blind", hidden.to_owned()), ("seeing", format!("{hidden} ({rule})"))]
+        {
+            let (client, _) = client_with_policy(&cluster, policy, rules).await?;
+
+            for id in [&live, &revoked] {
+                let error = client.lookup_lease(id).await.err().ok_or("the lease was found")?;
+                ensure!(error.message() == expected, "{error}");
+            }
+        }
+
         Ok(())
     });
 }

@@ -177,6 +177,18 @@ fn json_is_equivalent_and_mounts_may_exist_already() {
 }
 
 #[test]
+fn a_map_in_json_can_be_a_list_of_one_object() {
+    let server = DevServer::start();
+    server.write(
+        "config/a.json",
+        r#"{"entity": [{"ann": [{"metadata": [{"team": "web"}]}]}]}"#,
+    );
+    server.run("tenure write identity/entity name=ann metadata=team=web");
+
+    assert_contains(&server.run("tenure plan config"), &["No changes."]);
+}
+
+#[test]
 fn an_export_has_an_empty_plan_and_reproduces_the_cluster() {
     let (source, target) = (DevServer::start_empty(), DevServer::start_empty());
     let without_issuers = SAMPLE.split("secrets \"pki\"").next().unwrap();
