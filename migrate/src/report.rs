@@ -150,6 +150,10 @@ impl Summary {
                 paths,
             });
 
+        // Keep the findings about one object together.
+        let mut findings: Vec<_> = findings.collect();
+        findings.sort_by(|a, b| (a.level, &a.paths).cmp(&(b.level, &b.paths)));
+
         Report {
             dry_run: self.dry_run,
             success: worst < Some(Level::MoreAccess),
@@ -157,7 +161,7 @@ impl Summary {
             access_compared: self.compared,
             counts: self.counts,
             pruned: self.pruned,
-            findings: findings.collect(),
+            findings,
         }
     }
 }

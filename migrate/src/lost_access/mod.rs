@@ -4,6 +4,7 @@
 mod engines;
 mod lease_ids;
 mod plan;
+mod restrictions;
 mod rules;
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,7 @@ use self::plan::Planner;
 /// The paths on which every `default` policy has an exact rule without `sudo`.
 const DEFAULT_LEASE_PATHS: [&str; 2] = ["sys/leases/lookup", "sys/leases/renew"];
 
-/// A task that a policy no longer allows.
+/// A task that a policy no longer allows, or a restriction that no longer applies.
 #[derive(Debug)]
 pub(crate) struct Loss {
     pub problem: String,
@@ -38,7 +39,7 @@ pub(crate) fn find(
 ) -> Result<Vec<Loss>, policy::PolicyError> {
     let policy = policy::parse(&rules::hide_templates(text)).or_else(|_| policy::parse(text))?;
     let planner = Planner::new(&policy, &mounts.auth)?;
-    let mut losses = Vec::new();
+    let mut losses = restrictions::ineffective(&planner.source, &planner.patterns);
 
     for (task, routes) in STRICTER_ROUTES {
         // With `sudo` in these rules, every token could manage every lease.
@@ -64,6 +65,7 @@ pub(crate) fn find(
     }
 
     for loss in &mut losses {
+        loss.problem = rules::restore_templates(&loss.problem);
         loss.remedy = rules::restore_templates(&loss.remedy);
     }
     Ok(losses)

@@ -28,8 +28,8 @@ pub(super) struct Planner<'a> {
     policy: &'a Policy,
     auth_mounts: &'a [&'a str],
     /// The patterns of the policy's rules.
-    patterns: Vec<String>,
-    source: Acl,
+    pub patterns: Vec<String>,
+    pub source: Acl,
     /// The policy with the `default` policy's lease rules, which outrank its wildcards.
     tenure: Acl,
 }

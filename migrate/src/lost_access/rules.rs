@@ -7,6 +7,11 @@ use tenure_core::policy::{Acl, Capability};
 
 pub(super) type Capabilities = BTreeSet<Capability>;
 
+/// Precedes the suggested rules, which are checked against only their own policy.
+pub(super) const ADVICE: &str = "Check its tokens' other policies: a new rule can outrank their \
+    denials, or add sudo to their rules. If the tokens need this, wait for the last migration run, \
+    and then add to the policy: ";
+
 /// Private-use characters that stand for a template's braces.
 const OPEN: &str = "\u{e000}";
 const CLOSE: &str = "\u{e001}";
@@ -85,10 +90,7 @@ pub(super) fn constraint_caveat(acl: &Acl, path: &str, pattern: &str) -> Option<
 pub(super) fn remedy(caveats: BTreeSet<String>, rules: &[String]) -> String {
     let mut sentences = Vec::from_iter(caveats);
     if !rules.is_empty() {
-        sentences.push(format!(
-            "If its tokens need this, add to the policy: {}",
-            rules.join(" ")
-        ));
+        sentences.push(format!("{ADVICE}{}", rules.join(" ")));
     }
     sentences.join(" ")
 }

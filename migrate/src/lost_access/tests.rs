@@ -27,9 +27,7 @@ fn remedies(name: &str, text: &str) -> String {
     let losses = find(name, text, &mounts).unwrap();
     let remedies: Vec<_> = losses.into_iter().map(|loss| loss.remedy).collect();
 
-    remedies
-        .join(" ")
-        .replace("If its tokens need this, add to the policy: ", "")
+    remedies.join(" ").replace(rules::ADVICE, "")
 }
 
 #[test]
@@ -80,7 +78,9 @@ fn the_suggested_rules_restore_exactly_the_lost_access() {
         ),
         ("+/detailed-metadata/a/*=list", "kv/metadata/a/*=list"),
     ] {
-        assert_eq!(remedies("app", &hcl(policy)), hcl(expected), "{policy}");
+        let suggested = remedies("app", &hcl(policy));
+        let start = suggested.find("path \"").unwrap_or_default();
+        assert_eq!(suggested[start..], hcl(expected), "{policy}");
 
         let corrected = hcl(&format!("{policy} {expected}"));
         assert_eq!(remedies("app", &corrected), "", "{corrected}");
@@ -111,6 +111,19 @@ fn an_inexact_suggestion_has_a_caveat() {
 
         assert!(remedies.contains(caveat), "{policy}: {remedies}");
     }
+}
+
+#[test]
+fn a_restriction_on_a_path_that_is_never_authorized_is_reported() {
+    for (policy, expected) in [
+        ("sys/policy/admin=deny", "for sys/policies/acl/admin "),
+        ("sys/mounts/auth/+/tune=deny", "for sys/auth/+/tune "),
+        ("sys/leases/revoke/prod/*=deny", "lease_id"),
+    ] {
+        assert!(remedies("app", &hcl(policy)).contains(expected), "{policy}");
+    }
+
+    assert_eq!(remedies("app", &hcl("sys/*=deny")), "");
 }
 
 #[test]
