@@ -184,7 +184,10 @@ impl ConnectionArgs {
     /// Returns a client that sends the token from the environment or the token file, if there is
     /// one.
     pub(crate) fn client(&self, env: &Env, console: &mut Console) -> Result<Client, Failure> {
-        self.build(env, token_file::find(env, console)?)
+        self.build(
+            env,
+            token_file::find(env, self.address.as_deref(), console)?,
+        )
     }
 
     /// Returns a client that sends no token.

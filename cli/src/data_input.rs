@@ -37,7 +37,7 @@ type Parser = fn(&str) -> Result<Fields, Failure>;
 
 /// Parses the data arguments, reading any files that they name.
 pub(crate) async fn fields(arguments: &[String]) -> Result<Fields, Failure> {
-    let fields = read_fields(arguments, json_values).await?;
+    let fields = read_fields(arguments, unique_json_values).await?;
 
     // In `policies=a,b policies=c`, the first item can be taken for one policy named "a,b".
     for key in repeated_keys_with_commas(arguments, &fields) {
@@ -68,15 +68,7 @@ fn repeated_keys_with_commas<'a>(arguments: &'a [String], fields: &Fields) -> BT
 /// Like [`fields`], and also accepts `.env` files. That is only for kv secrets: elsewhere, a line of
 /// HCL such as `a = ["b"]` would be misread as a string, and a restriction would not apply.
 pub(crate) async fn secret_fields(arguments: &[String]) -> Result<Fields, Failure> {
-    let parse = |content: &str| {
-        if content.trim_start().starts_with(['{', '[']) {
-            json_values(content)
-        } else {
-            dotenv_values(content)
-        }
-    };
-
-    read_fields(arguments, parse).await
+    read_fields(arguments, secret_values).await
 }
 
 async fn read_fields(arguments: &[String], parse: Parser) -> Result<Fields, Failure> {
@@ -221,15 +213,37 @@ fn single_value(key: &str, source_name: &str, bytes: &[u8]) -> Result<Box<RawVal
     to_json(value)
 }
 
-fn json_values(content: &str) -> Result<Fields, Failure> {
-    if let Ok(document) = ExactJson::parse(content)
-        && let Some(key) = document.repeated_key()
-    {
+/// Rejects a repeated key, because its first value may be a restriction.
+fn unique_json_values(content: &str) -> Result<Fields, Failure> {
+    if let Some(key) = repeated_json_key(content) {
         return Err(Failure::local(format!(
             "Error: the JSON input repeats the key {key:?}; use a list for several values"
         )));
     }
 
+    json_values(content)
+}
+
+fn secret_values(content: &str) -> Result<Fields, Failure> {
+    if !content.trim_start().starts_with(['{', '[']) {
+        return dotenv_values(content);
+    }
+
+    // Applications' files repeat keys such as "//" for comments.
+    if let Some(key) = repeated_json_key(content) {
+        Console::new().error(&format!(
+            "WARNING! The JSON input repeats the key {key:?}, so only its last value counts."
+        ));
+    }
+
+    json_values(content)
+}
+
+fn repeated_json_key(content: &str) -> Option<String> {
+    Some(ExactJson::parse(content).ok()?.repeated_key()?.to_owned())
+}
+
+fn json_values(content: &str) -> Result<Fields, Failure> {
     serde_json::from_str(content).map_err(|error| {
         // The parser's own message can quote a value.
         Failure::local(format!(
@@ -383,7 +397,7 @@ mod tests {
     #[test]
     fn json_with_a_repeated_key_is_rejected() {
         for json in [r#"{"k":1,"\u006b":2}"#, r#"{"a":[{"k":1,"k":2}]}"#] {
-            let failure = json_values(json).unwrap_err();
+            let failure = unique_json_values(json).unwrap_err();
             assert!(
                 failure
                     .message()
@@ -392,7 +406,7 @@ mod tests {
             );
         }
 
-        assert!(json_values(r#"{"k":[{"k":1},{"k":2}]}"#).is_ok());
+        assert!(unique_json_values(r#"{"k":[{"k":1},{"k":2}]}"#).is_ok());
     }
 
     #[tokio::test]

@@ -18,19 +18,30 @@ use self::helper::TokenHelper;
 use crate::{console::Console, env::Env, failure::Failure};
 
 /// Tenure's token file. It is read first, and is the only one that is written.
-pub(crate) const TENURE_TOKEN_FILE: &str = ".tenure-token";
+const TENURE_TOKEN_FILE: &str = ".tenure-token";
 /// The Vault CLI's token file.
 pub(crate) const VAULT_TOKEN_FILE: &str = ".vault-token";
 
-/// Returns the current token, if there is one.
-pub(crate) fn find(env: &Env, console: &mut Console) -> Result<Option<Secret>, Failure> {
-    find_in(env, &[TENURE_TOKEN_FILE, VAULT_TOKEN_FILE], console)
+/// Returns the current token, if there is one. `address` is the server, unless the environment
+/// selects it.
+pub(crate) fn find(
+    env: &Env,
+    address: Option<&str>,
+    console: &mut Console,
+) -> Result<Option<Secret>, Failure> {
+    find_in(
+        env,
+        address,
+        &[TENURE_TOKEN_FILE, VAULT_TOKEN_FILE],
+        console,
+    )
 }
 
 /// Returns the token from the environment, or else from the token helper. Without a helper,
 /// returns it from the first of these files that has one.
 pub(crate) fn find_in(
     env: &Env,
+    address: Option<&str>,
     files: &[&str],
     console: &mut Console,
 ) -> Result<Option<Secret>, Failure> {
@@ -38,7 +49,7 @@ pub(crate) fn find_in(
         return Ok(Some(Secret::new(token)));
     }
 
-    if let Some(helper) = TokenHelper::configured(env).map_err(helper_failure)? {
+    if let Some(helper) = TokenHelper::configured(env, address).map_err(helper_failure)? {
         return helper.get().map_err(helper_failure);
     }
 
@@ -53,30 +64,23 @@ pub(crate) fn find_in(
     Ok(None)
 }
 
-/// Returns the token for the target of a migration. A helper that ignores the address must not
-/// cause one server's token to be sent to the other.
+/// Returns the token for the target of a migration. It never comes from a helper, which may ignore
+/// the address and return a token of the source.
 pub(crate) fn find_for_migration_target(
     env: &Env,
-    source_token: &Secret,
     console: &mut Console,
 ) -> Result<Option<Secret>, Failure> {
-    let token = find_in(env, &[TENURE_TOKEN_FILE], console)?;
-
-    if token
-        .as_ref()
-        .is_some_and(|token| token.expose() == source_token.expose())
-        && env.setting("TOKEN").is_none()
-        && TokenHelper::configured(env)
+    if env.setting("TOKEN").is_none()
+        && TokenHelper::configured(env, None)
             .map_err(helper_failure)?
             .is_some()
     {
         return Err(Failure::local(
-            "Error: the token helper returned the same token for Tenure as the source uses; \
-             set VAULT_TOKEN and TENURE_TOKEN",
+            "Error: the token helper applies only to the source; set TENURE_TOKEN",
         ));
     }
 
-    Ok(token)
+    find_in(env, None, &[TENURE_TOKEN_FILE], console)
 }
 
 fn helper_failure(error: io::Error) -> Failure {
@@ -117,8 +121,8 @@ pub(crate) enum TokenStore {
 
 impl TokenStore {
     /// Returns the token helper if one is configured, and otherwise the token file.
-    pub(crate) fn configured(env: &Env) -> io::Result<Self> {
-        if let Some(helper) = TokenHelper::configured(env)? {
+    pub(crate) fn configured(env: &Env, address: Option<&str>) -> io::Result<Self> {
+        if let Some(helper) = TokenHelper::configured(env, address)? {
             return Ok(Self::Helper(helper));
         }
 
@@ -137,8 +141,8 @@ impl TokenStore {
 }
 
 /// Stores the token, and returns its destination.
-pub(crate) fn store(token: &str, env: &Env) -> io::Result<TokenStore> {
-    let store = TokenStore::configured(env)?;
+pub(crate) fn store(token: &str, env: &Env, address: Option<&str>) -> io::Result<TokenStore> {
+    let store = TokenStore::configured(env, address)?;
     match &store {
         TokenStore::Helper(helper) => helper.store(token)?,
         TokenStore::File(path) => write(token, path)?,

@@ -18,7 +18,7 @@ pub(crate) enum PrintCommand {
 pub(crate) fn run(command: &PrintCommand, context: &mut Context<'_>) -> Result<u8, Failure> {
     match command {
         PrintCommand::Token => {
-            let token = token_file::find(context.env, context.console)?;
+            let token = token_file::find(context.env, None, context.console)?;
             let token = token.as_ref().map_or("", |token| token.expose());
             context.console.line(token)?;
         }

@@ -103,7 +103,12 @@ pub(super) fn run(args: RunArgs, context: &mut Context<'_>) -> Result<u8, Failur
             return Err(Failure::local("Error: -path and -login require -method"));
         }
         None => {
-            let Some(token) = token_file::find(context.env, context.console)? else {
+            let Some(token) = token_file::find(
+                context.env,
+                args.connection.address.as_deref(),
+                context.console,
+            )?
+            else {
                 return Err(Failure::local(
                     "Error: no token was found. Run `tenure login`, set TENURE_TOKEN, or use \
                      -method",

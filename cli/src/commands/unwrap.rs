@@ -25,7 +25,11 @@ pub(crate) async fn run(args: UnwrapArgs, context: &mut Context<'_>) -> Result<u
             let source = Source::parse(source, "Token")?;
             Some(source.read("Token", context.console).await?)
         }
-        None => token_file::find(context.env, context.console)?,
+        None => token_file::find(
+            context.env,
+            args.common.connection.address.as_deref(),
+            context.console,
+        )?,
     };
     let token = token.ok_or_else(|| Failure::local("Error: specify the wrapping token"))?;
     let client = context.anonymous_client(&args.common)?;

@@ -25,8 +25,8 @@ pub(crate) struct TokenHelper {
 impl TokenHelper {
     /// Returns the helper, if one is configured. An invalid configuration is an error, because it
     /// may be meant to name one.
-    pub(super) fn configured(env: &Env) -> io::Result<Option<Self>> {
-        let Some(path) = config_path(env) else {
+    pub(super) fn configured(env: &Env, address: Option<&str>) -> io::Result<Option<Self>> {
+        let Some(path) = config_path(env).filter(|path| !is_absent(path)) else {
             return Ok(None);
         };
 
@@ -39,7 +39,7 @@ impl TokenHelper {
 
         Ok(program.map(|program| Self {
             program,
-            address: env.setting("ADDR"),
+            address: address.map(str::to_owned).or_else(|| env.setting("ADDR")),
         }))
     }
 
@@ -106,7 +106,7 @@ impl fmt::Display for TokenHelper {
     }
 }
 
-/// Returns the path of the configuration file. Only the default file is optional.
+/// Returns the path of the configuration file.
 fn config_path(env: &Env) -> Option<PathBuf> {
     // `migrate` hides the VAULT_ settings from its target, but `login` has used this one.
     if let Some(path) = env
@@ -117,12 +117,13 @@ fn config_path(env: &Env) -> Option<PathBuf> {
         return Some(in_home.unwrap_or_else(|| path.into()));
     }
 
-    let path = env.home_file(".vault")?;
-    let is_absent = path
-        .symlink_metadata()
-        .is_err_and(|error| error.kind() == ErrorKind::NotFound);
+    env.home_file(".vault").filter(|path| !path.is_dir())
+}
 
-    (!is_absent && !path.is_dir()).then_some(path)
+/// Returns whether nothing exists at the path, not even a broken link.
+fn is_absent(path: &Path) -> bool {
+    path.symlink_metadata()
+        .is_err_and(|error| error.kind() == ErrorKind::NotFound)
 }
 
 /// Returns the helper's path. Errors never quote the file, which may hold an Ansible password.

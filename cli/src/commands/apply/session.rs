@@ -102,7 +102,11 @@ async fn token(
 ) -> Result<Option<Secret>, Failure> {
     cluster.find_unsealed_node().await?;
     let Some(method) = &args.login_method else {
-        return token_file::find(context.env, context.console);
+        return token_file::find(
+            context.env,
+            args.connection.address.as_deref(),
+            context.console,
+        );
     };
     let mount = args.login_path.as_deref();
     let token = login::token(method, mount, &args.login, &args.connection, context).await;

@@ -209,7 +209,11 @@ fn banner(nodes: &[Node], directory: &Path, keys: &InitKeys, options: &Options) 
     }
 
     if options.store_token {
-        text += &match token_file::store(keys.root_token.expose(), &Env::process()) {
+        text += &match token_file::store(
+            keys.root_token.expose(),
+            &Env::process(),
+            Some(&urls.join(",")),
+        ) {
             Ok(path) => format!("The root token is in {}.\n", path.display()),
             Err(error) => format!("Failed to store the root token: {error}\n"),
         };

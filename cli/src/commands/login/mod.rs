@@ -69,15 +69,19 @@ pub(crate) async fn run(args: LoginArgs, context: &mut Context<'_>) -> Result<u8
         output.field = Some("token".to_owned());
     }
 
+    let address = args.common.connection.address.as_deref();
+
     // Fail before the login spends a single-use credential.
     let stores_token = !args.no_store && !args.token_only;
     if stores_token {
-        TokenStore::configured(context.env).map_err(store_failure)?;
+        TokenStore::configured(context.env, address).map_err(store_failure)?;
     }
 
     let requirement_output = (!args.no_print).then_some(&output);
     let (auth, request_id) = log_in(&args, requirement_output, context).await?;
-    let stored = stores_token.then(|| store(&auth, context)).transpose()?;
+    let stored = stores_token
+        .then(|| store(&auth, address, context))
+        .transpose()?;
     if args.no_print {
         return Ok(code::OK);
     }
@@ -224,8 +228,9 @@ fn auth_from_lookup(token: TokenInfo) -> Auth {
 }
 
 /// Stores the token and returns a description of its destination.
-fn store(auth: &Auth, context: &mut Context<'_>) -> Result<String, Failure> {
-    let store = token_file::store(&auth.client_token, context.env).map_err(store_failure)?;
+fn store(auth: &Auth, address: Option<&str>, context: &mut Context<'_>) -> Result<String, Failure> {
+    let store =
+        token_file::store(&auth.client_token, context.env, address).map_err(store_failure)?;
     if context.env.setting("TOKEN").is_some() {
         context.console.error(
             "WARNING! TENURE_TOKEN or VAULT_TOKEN is set and takes precedence over the \

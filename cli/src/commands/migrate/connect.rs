@@ -74,7 +74,12 @@ pub(super) async fn connect(
             let input = secret_input::Source::parse(argument, label)?;
             Some(input.read(label, context.console).await?)
         }
-        None => token_file::find_in(&source_env, &[VAULT_TOKEN_FILE], context.console)?,
+        None => token_file::find_in(
+            &source_env,
+            Some(&address),
+            &[VAULT_TOKEN_FILE],
+            context.console,
+        )?,
     };
     let token =
         token.ok_or_else(|| missing("token for the source", "VAULT_TOKEN or -source-token"))?;
@@ -91,7 +96,7 @@ pub(super) async fn connect(
         .address_from_flags()
         .or_else(|| target_env.setting("ADDR"));
     let address = address.as_deref().unwrap_or(DEFAULT_ADDRESS);
-    let token = token_file::find_for_migration_target(&target_env, &token, context.console)?;
+    let token = token_file::find_for_migration_target(&target_env, context.console)?;
     let token = token.ok_or_else(|| missing("token for Tenure", "TENURE_TOKEN"))?;
     let target = transport("Tenure", address, &connection.tls(&target_env), &token, "")?;
 

@@ -23,7 +23,8 @@ The source is only read. Run the command again to resume after an interruption, 
 the source. It updates its own copies, and reports a conflict for anything else that differs.
 
 The VAULT_ and BAO_ variables and ~/.vault-token apply only to the source. Tenure is selected only
-by the connection flags, the TENURE_ variables and ~/.tenure-token.
+by the connection flags, the TENURE_ variables and ~/.tenure-token. A token helper also applies
+only to the source: with one, set TENURE_TOKEN.
 
 The report lists what failed, what cannot be copied, what behaves differently and whose access
 differs, each with a remedy. The exit code is 2 if anything failed, is in conflict, or has more

@@ -159,7 +159,7 @@ fn print_dev_banner(
     }
 
     if store_token {
-        match token_file::store(ready.root_token, &Env::process()) {
+        match token_file::store(ready.root_token, &Env::process(), Some(ready.address)) {
             Ok(path) => {
                 text.push_str(&format!("\nThe root token is in {}.\n", path.display()));
             }

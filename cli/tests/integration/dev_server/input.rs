@@ -40,6 +40,9 @@ fn no_value_of_a_repeated_key_is_dropped_silently() {
         server.assert_fails(&format!("{write} {arguments}"), code, message);
     }
 
+    let comments = r#"echo '{"//":"a","//":"b"}' | tenure kv put secret/app -"#;
+    server.assert_fails(comments, 0, "repeats the key");
+
     assert!(
         server
             .run("tenure read -output-curl-string a k=1 k=2")
@@ -110,8 +113,15 @@ fn a_token_helper_replaces_the_token_files() {
     server.assert_fails(
         "TENURE_TOKEN= VAULT_ADDR=$TENURE_ADDR tenure migrate",
         1,
-        "same token",
+        "only to the source",
     );
+
+    for command in ["token lookup", "login @kept"] {
+        let script = format!(
+            "TENURE_TOKEN= TENURE_ADDR=other tenure {command} -address=$TENURE_ADDR >&2; cat address"
+        );
+        assert_eq!(server.run(&script).trim(), server.address);
+    }
 
     server.run("mv .vault other; : >kept");
     assert_eq!(
@@ -130,7 +140,6 @@ fn an_invalid_cli_configuration_fails_closed() {
     let server = DevServer::start();
 
     for setup in [
-        "export VAULT_CONFIG_PATH=missing",
         "ln -s missing .vault",
         "echo canary >.vault",
         "echo canary = 1 >.vault",
