@@ -205,9 +205,14 @@ fn a_null_stanza_is_unset() {
 }
 
 #[test]
+fn an_empty_list_entry_is_skipped() {
+    assert_eq!(audit_names(&json!([{}])), Ok(Vec::new()));
+}
+
+#[test]
 fn a_malformed_stanza_is_rejected() {
     for audit in [
-        json!([{}]),
+        json!({}),
         json!({ "stdout": { "a": [{}, 1] } }),
         json!({ "stdout": { "a": {}, "description": "b" } }),
         json!({ "stdout": { "optoins": { "hmac_accessor": false } } }),

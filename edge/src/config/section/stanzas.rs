@@ -105,7 +105,7 @@ impl Section {
         self.mark_read(key);
 
         let mut stanzas = Vec::new();
-        for mut item in self.take_all(key).into_iter().flat_map(split_list) {
+        for (mut item, is_element) in self.take_all(key).into_iter().flat_map(split_list) {
             if labelled {
                 type_to_label(&mut item);
             }
@@ -119,6 +119,12 @@ impl Section {
             };
             let origin = self.origin_at(Some(item.key.at));
             if labelled && unlabelled && empty {
+                // Generated files have `[{}]` for a stanza that is turned off.
+                if is_element {
+                    self.warn(&origin, key, "ignored: the list entry is empty");
+                    continue;
+                }
+
                 return Err(self.error_at(origin, key, problem));
             }
 
@@ -193,8 +199,8 @@ impl Section {
 }
 
 /// Returns one item for each element of a list, so that each can have its own form. As for any other
-/// key, `null` means unset.
-fn split_list(item: Item) -> Vec<Item> {
+/// key, `null` means unset. Each item comes with whether it was in a list.
+fn split_list(item: Item) -> Vec<(Item, bool)> {
     match item.node.kind {
         NodeKind::Null => Vec::new(),
         NodeKind::List(elements, _) => elements
@@ -208,8 +214,9 @@ fn split_list(item: Item) -> Vec<Item> {
                 node: element.node,
                 trivia: element.trivia,
             })
+            .map(|item| (item, true))
             .collect(),
-        _ => vec![item],
+        _ => vec![(item, false)],
     }
 }
 
