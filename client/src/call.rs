@@ -232,7 +232,11 @@ impl Client {
                 remaining.min(attempt_limit.get())
             };
 
-            let ready = node.ready(read_timeout).await;
+            let ready = match idempotency {
+                Idempotency::Repeatable => node.ready(read_timeout).await,
+                Idempotency::Once => node.ready_for_write(read_timeout, expires_at).await,
+            };
+
             let remaining = expires_at.saturating_duration_since(Instant::now());
             let attempt_timeout = match idempotency {
                 Idempotency::Repeatable => remaining.min(read_timeout),
@@ -242,7 +246,7 @@ impl Client {
             let request = self.request(message.clone(), token.as_deref(), attempt_timeout)?;
             let outcome = match ready {
                 Ok(()) => {
-                    let sending = node.attempt(idempotency, send(node.transport(), request));
+                    let sending = node.attempt(send(node.transport(), request));
                     let outcome = timeout(attempt_timeout, sending).await;
                     outcome.map_err(|_| Error::deadline(attempt_timeout, &node.address))
                 }
@@ -415,7 +419,7 @@ impl Client {
         self.add_common_metadata(&mut metadata);
         let stream_metadata = StreamMetadata(self.token(), metadata);
         let opening = open(node.transport(), stream_metadata);
-        let opening = node.attempt(Idempotency::Repeatable, opening);
+        let opening = node.attempt(opening);
         match timeout(attempt_timeout, opening).await {
             Ok(Ok(response)) => Ok((response.into_inner(), node.address.clone())),
             Ok(Err(status)) => Err(Error::from_status(&status, &node.address)),

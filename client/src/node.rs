@@ -15,7 +15,7 @@ use tonic::Status;
 use crate::{
     error::Error,
     limits::IDLE_CHECK_AFTER_MS,
-    retry::{Idempotency, random_u64},
+    retry::random_u64,
     transport::{Endpoints, Transport, is_transport_failure},
 };
 
@@ -49,28 +49,52 @@ impl Node {
         self.current().0.clone()
     }
 
-    /// Waits until it is known how to reach the node. After a failure, any call is safe to retry.
+    /// Waits up to `limit` until it is known how to reach the node. After a failure, any call is
+    /// safe to retry.
     pub(crate) async fn ready(&self, limit: Duration) -> Result<(), Error> {
-        match timeout(limit, self.transport().ready()).await {
-            Ok(ready) => ready.map_err(|status| Error::from_status(&status, &self.address)),
+        self.probe_within(limit, self.transport().ready()).await
+    }
+
+    /// Like [`Self::ready`], for a call that cannot be repeated and expires at `deadline`.
+    ///
+    /// A call on an idle connection triggers a ping, and a late reply closes the connection. A
+    /// write would then have an unknown outcome after only a short stall, so a probe goes first.
+    pub(crate) async fn ready_for_write(
+        &self,
+        limit: Duration,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let transport = self.transport();
+        if !self.is_idle() || !transport.has_route() {
+            return self.ready(limit).await;
+        }
+
+        // Pings tell a slow node from a hung one, but they do not pass through a proxy.
+        let limit = if transport.is_fallback() {
+            limit
+        } else {
+            deadline.saturating_duration_since(Instant::now())
+        };
+
+        self.probe_within(limit, transport.check()).await
+    }
+
+    async fn probe_within(
+        &self,
+        limit: Duration,
+        probe: impl Future<Output = Result<(), Status>>,
+    ) -> Result<(), Error> {
+        match timeout(limit, probe).await {
+            Ok(probed) => probed.map_err(|status| Error::from_status(&status, &self.address)),
             Err(_) => Err(Error::probe_timeout(limit, &self.address)),
         }
     }
 
-    /// Awaits `call`, which must send nothing until it is polled.
-    ///
-    /// A call on an idle connection triggers a ping, and a late reply closes the connection. A
-    /// write would then have an unknown outcome after only a short stall, so a probe goes
-    /// first. If that fails, the write was not sent and is safe to retry.
+    /// Awaits `call`, and records whether the node responded.
     pub(crate) async fn attempt<A>(
         &self,
-        idempotency: Idempotency,
         call: impl Future<Output = Result<A, Status>>,
     ) -> Result<A, Status> {
-        if idempotency == Idempotency::Once && self.is_idle() {
-            self.transport().check().await?;
-        }
-
         let result = call.await;
         if !result.as_ref().is_err_and(is_transport_failure) {
             *self.responded_at() = Some(Instant::now());
@@ -86,7 +110,7 @@ impl Node {
             return error;
         }
 
-        // Passing failures of gRPC may have caused the fallback.
+        // Transient gRPC failures may have caused the fallback.
         transport.forget_route();
         error.with_fallback_note(
             "the server ignores client certificates over gRPC-Web, so connect to a node directly \

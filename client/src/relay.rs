@@ -23,7 +23,7 @@ use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::{
     call::{Client, Scope},
-    error::{APPLIED, DOMAIN, Error, was_rejected_by_go_away},
+    error::{APPLIED, Applied, DOMAIN, Error, ErrorKind, was_rejected_by_go_away},
     limits::{RELAY_ATTEMPT_MS, RELAY_BYTES_MAX, SNAPSHOT_DEADLINE_MS},
     retry::Idempotency,
     transport::{Transport, Unbuffered},
@@ -94,7 +94,8 @@ impl Client {
     /// response has the [`APPLIED_HEADER`] "maybe".
     ///
     /// # Errors
-    /// Fails if no node responds. An error response from a node is returned as `Ok`.
+    /// Fails if no node responds. An error response from a node is returned as `Ok`, unless it would
+    /// hide that an earlier attempt may have been applied.
     pub async fn relay(
         &self,
         request: &Request<Bytes>,
@@ -132,7 +133,14 @@ impl Client {
         let mut relayed = client
             .call(Scope::Cluster, idempotency, (), send)
             .await
-            .or_else(|error| take_from_slot(&last_error_response).ok_or(error))?;
+            .or_else(|error| {
+                let relayed = saved_response(&last_error_response, error.clone())?;
+                if hides_unknown_outcome(&relayed, &error) {
+                    return Err(error);
+                }
+
+                Ok(relayed)
+            })?;
 
         if repeatable && attempts.load(Ordering::Relaxed) > 1 && relayed.is_denial() {
             let maybe = HeaderValue::from_static("maybe");
@@ -194,7 +202,7 @@ impl Client {
             self.fail_over_after(error);
         }
 
-        result.or_else(|error| take_from_slot(&last_error_response).ok_or(error))
+        result.or_else(|error| saved_response(&last_error_response, error))
     }
 
     fn for_relay(&self, deadline: Duration) -> Self {
@@ -206,6 +214,23 @@ impl Client {
         client.settings.wrapping = None;
         client
     }
+}
+
+/// Returns the error response that ended a call. After any other failure, a saved response is from
+/// an earlier attempt, and does not give the call's outcome.
+fn saved_response<T>(slot: &Mutex<Option<T>>, error: Error) -> Result<T, Error> {
+    match take_from_slot(slot) {
+        Some(response) if error.kind() == ErrorKind::Server => Ok(response),
+        _ => Err(error),
+    }
+}
+
+/// Returns whether a response invites a retry as "not applied", although an earlier attempt may
+/// have been.
+fn hides_unknown_outcome(relayed: &Relayed, error: &Error) -> bool {
+    let reported = error_status(relayed).map(|status| Error::from_status(&status, "").applied());
+
+    error.is_outage() && error.applied() == Applied::Maybe && reported == Some(Applied::No)
 }
 
 fn take_from_slot<T>(slot: &Mutex<Option<T>>) -> Option<T> {
@@ -461,10 +486,7 @@ mod tests {
         };
         assert_eq!(applied_state(503, None), None);
         assert_eq!(applied_state(403, Some("no")), None);
-        assert_eq!(applied_state(503, Some("no")), Some(crate::Applied::No));
-        assert_eq!(
-            applied_state(503, Some("maybe")),
-            Some(crate::Applied::Maybe)
-        );
+        assert_eq!(applied_state(503, Some("no")), Some(Applied::No));
+        assert_eq!(applied_state(503, Some("maybe")), Some(Applied::Maybe));
     }
 }

@@ -14,7 +14,7 @@ use tonic::{Code, Status, Streaming};
 
 use crate::{
     call::Client,
-    error::{Error, ErrorKind},
+    error::{Applied, Error, ErrorKind},
     limits::WATCH_IDLE_TIMEOUT_MS,
     retry::{AttemptLimit, Idempotency, Round, backoff, may_retry},
     secret::Secret,
@@ -110,7 +110,8 @@ impl ResumingStream {
     fn explain_timeout(&self, error: Error) -> Error {
         static WARNING: Once = Once::new();
 
-        if error.kind() != ErrorKind::Deadline || !self.client.used_fallback(&error) {
+        let was_sent = error.applied() == Applied::Maybe;
+        if error.kind() != ErrorKind::Deadline || !was_sent || !self.client.used_fallback(&error) {
             return error;
         }
 

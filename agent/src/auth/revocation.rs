@@ -5,18 +5,32 @@ use std::time::Duration;
 
 use tenure_client::proto::{WatchRequest, lease_event::Subject};
 use tenure_client::{Client, INVALID_TOKEN};
-use tokio::time::{sleep, timeout};
+use tokio::sync::Notify;
+use tokio::time::sleep;
 
 use crate::limits::{TOKEN_POLL_MS, TOKEN_WATCH_RETRY_MS};
 use crate::wait::jitter;
 
 /// Resolves when the token is no longer valid, which a watch stream reports with an event or an
-/// error. Falls back to polling if the token may not watch.
+/// error. Falls back to polling if the token may not watch, or a proxy may buffer the stream.
 pub(super) async fn wait_until_revoked(client: &Client, accessor: &str) {
     if accessor.is_empty() {
         return pending().await;
     }
 
+    let needs_polling = Notify::new();
+    let polling = async {
+        needs_polling.notified().await;
+        poll(client).await;
+    };
+
+    tokio::select! {
+        () = watch(client, accessor, &needs_polling) => {}
+        () = polling => {}
+    }
+}
+
+async fn watch(client: &Client, accessor: &str, needs_polling: &Notify) {
     let mut watch = client.watch(WatchRequest {
         accessor: accessor.to_owned(),
         ..WatchRequest::default()
@@ -35,14 +49,11 @@ pub(super) async fn wait_until_revoked(client: &Client, accessor: &str) {
             }
             Ok(_) => {}
             Err(error) if error.reason() == Some(INVALID_TOKEN) => return,
-            Err(error) if error.is_watch_buffered() => {
-                // Poll once, and then try the watch again.
-                let interval = Duration::from_millis(TOKEN_POLL_MS);
-                if timeout(interval + interval / 4, poll(client)).await.is_ok() {
-                    return;
-                }
-            }
             Err(error) if error.is_transient() || error.is_untrusted_certificate() => {
+                if error.is_watch_buffered() {
+                    needs_polling.notify_one();
+                }
+
                 let wait = Duration::from_millis(TOKEN_WATCH_RETRY_MS);
                 sleep(wait + jitter(wait)).await;
             }
@@ -54,7 +65,8 @@ pub(super) async fn wait_until_revoked(client: &Client, accessor: &str) {
             }
             Err(error) => {
                 tracing::debug!(%error, "failed to watch the token; polling it instead");
-                return poll(client).await;
+                needs_polling.notify_one();
+                return pending().await;
             }
         }
     }

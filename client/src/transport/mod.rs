@@ -32,6 +32,8 @@ pub use negotiate::PROBE_HEADER;
 use negotiate::{Framing, HttpVersion};
 use routing::Routing;
 
+use crate::error::was_never_sent;
+
 /// The client's user agent.
 pub(crate) const USER_AGENT: &str = concat!("tenure-client/", env!("CARGO_PKG_VERSION"));
 
@@ -101,15 +103,23 @@ impl Transport {
 
     /// Checks that the connection still works. A failure is reported as a request that was not sent.
     pub(crate) async fn check(&self) -> Result<(), Status> {
-        // Without a route, the next request starts with a probe anyway.
-        let Some(route) = self.0.routing.borrow().current_route() else {
+        let route = self.route().await?;
+        let Err(failure) = Box::pin(self.probe_route(&route)).await else {
             return Ok(());
         };
 
-        let probed = Box::pin(self.probe_route(&route)).await;
-        probed
-            .inspect_err(|_| self.forget_route())
-            .map_err(failure::not_sent)
+        self.forget_route();
+        if was_never_sent(&failure) {
+            // The node was closing the connection, and a new one may work at once.
+            return self.ready().await;
+        }
+
+        Err(failure::not_sent(failure))
+    }
+
+    /// Returns whether a request can be sent without a negotiation.
+    pub(crate) fn has_route(&self) -> bool {
+        self.0.routing.borrow().current_route().is_some()
     }
 
     /// Returns whether calls are sent as gRPC-Web.

@@ -26,6 +26,8 @@ pub(super) struct RoutingState {
     is_suspect: bool,
     /// When the newest negotiation in progress started.
     started_at: Option<Instant>,
+    /// When the connections were last replaced, if that was after the last result.
+    reconnected_at: Option<Instant>,
 }
 
 impl RoutingState {
@@ -75,7 +77,10 @@ impl Transport {
 
     /// Lets a negotiation start at once, because those in progress use an abandoned connection.
     pub(super) fn allow_negotiation(&self) {
-        self.update_silently(|state| state.started_at = None);
+        self.update_silently(|state| {
+            state.started_at = None;
+            state.reconnected_at = Some(Instant::now());
+        });
     }
 
     /// Skips the negotiation, for tests that open no socket.
@@ -95,11 +100,18 @@ impl Transport {
     }
 
     async fn run_negotiation(self, mut finished: watch::Receiver<RoutingState>) {
-        tokio::select! {
+        let started_at = Instant::now();
+        let outcome = tokio::select! {
             biased;
-            _ = finished.changed() => {}
-            () = sleep(Duration::from_millis(NEGOTIATION_MS_MAX)) => {}
-            outcome = self.negotiate() => self.finish_negotiation(outcome),
+            _ = finished.changed() => return,
+            () = sleep(Duration::from_millis(NEGOTIATION_MS_MAX)) => return,
+            outcome = self.negotiate() => outcome,
+        };
+
+        // A failure of an abandoned connection says nothing about its replacement.
+        let is_abandoned = finished.borrow().reconnected_at > Some(started_at);
+        if outcome.is_ok() || !is_abandoned {
+            self.finish_negotiation(outcome);
         }
     }
 

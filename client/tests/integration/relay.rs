@@ -6,7 +6,7 @@ use http::Request;
 use prost::Message;
 use prost::bytes::{BufMut, Bytes, BytesMut};
 use tenure_client::{
-    Client, Code, Relayed,
+    Applied, Client, Code, Relayed,
     proto::{self, Rpc},
 };
 use tenure_testing::time_limit;
@@ -81,4 +81,51 @@ async fn possibly_applied_request_is_retried_only_if_repeatable() {
         );
         assert_eq!(healthy.fake.calls().len(), usize::from(repeatable));
     }
+}
+
+#[tokio::test]
+async fn an_earlier_response_does_not_hide_an_unknown_outcome() {
+    let (broken, sealed) = (Fake::new().serve().await, Fake::new().serve().await);
+    broken.fake.push(Step::Fail(error_status(
+        Code::Unavailable,
+        "LOST",
+        MAYBE_APPLIED,
+    )));
+    sealed.fake.push(Step::Fail(error_status(
+        Code::Unavailable,
+        "SEALED",
+        NOT_APPLIED,
+    )));
+    let client = client(&[&broken, &sealed])
+        .to_builder()
+        .address("unix:///dev/null");
+    let client = client.retry_window(Duration::ZERO).build().unwrap();
+
+    let create = call(&proto::CreateTokenRequest::default());
+    let deadline = time_limit(Duration::from_secs(5));
+    let error = client.relay(&create, true, deadline).await.unwrap_err();
+
+    assert_eq!(error.applied(), Applied::Maybe);
+}
+
+#[tokio::test]
+async fn a_last_response_does_not_hide_an_unknown_outcome() {
+    let (broken, sealed) = (Fake::new().serve().await, Fake::new().serve().await);
+    broken.fake.push(Step::Fail(error_status(
+        Code::Unavailable,
+        "LOST",
+        MAYBE_APPLIED,
+    )));
+    sealed.fake.push(Step::Fail(error_status(
+        Code::Unavailable,
+        "SEALED",
+        NOT_APPLIED,
+    )));
+    let client = client(&[&broken, &sealed]).with_retry_window(Duration::ZERO);
+
+    let create = call(&proto::CreateTokenRequest::default());
+    let deadline = time_limit(Duration::from_secs(5));
+    let error = client.relay(&create, true, deadline).await.unwrap_err();
+
+    assert_eq!(error.applied(), Applied::Maybe);
 }
