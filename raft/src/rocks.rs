@@ -2,8 +2,9 @@
 
 use openraft::EntryPayload;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, Env,
-    FlushOptions, InfoLogger, LogLevel, Options, WriteBatch, WriteOptions, properties,
+    BlockBasedIndexType, BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions, DB,
+    DBCompressionType, DBRecoveryMode, Env, FlushOptions, InfoLogger, LogLevel, Options,
+    WriteBatch, WriteOptions, properties, statistics::StatsLevel,
 };
 use tenure_platform::is_simulated;
 
@@ -25,18 +26,15 @@ const STATE_MEMTABLE_BYTES: usize = 32 * MIB;
 /// quadratic in the number of overlapping ones, and a quiet node would not flush for weeks. Earlier
 /// releases wrote overlapping ranges, which still arrive through log replay and from an old leader.
 const MEMTABLE_RANGE_DELETIONS_MAX: usize = 256;
-/// RocksDB flushes the memtable when a scan skips this many deleted rows in it, and compacts a
-/// table file that has a dense run of deleted rows. Otherwise scans of a prefix would stay slow
-/// after many keys under it were written and deleted.
-const TOMBSTONES_MAX: usize = 2_048;
 /// RocksDB delays appends once level 0 of the log has this many files, and stops them at twice as
 /// many. This keeps purged entries from filling the disk.
 const LOG_SLOWDOWN_FILES: i32 = 64;
-/// One for the log and one for the state, so that neither waits for a long compaction of the other.
+/// One each for the log, the state, and the state's deleted rows, so that the log never waits for a
+/// long compaction of the state.
 ///
 /// They must keep the normal CPU priority. Writes and snapshots wait for a compaction that has fallen
 /// behind, and an unprivileged process cannot raise a priority that it has lowered.
-const COMPACTION_THREADS: i32 = 2;
+const COMPACTION_THREADS: i32 = 3;
 /// Makes a simulation's databases cheap to open and close, and their files equally long on every
 /// machine.
 const SIMULATED_OPTIONS: &str = "allow_fallocate=false;avoid_flush_during_shutdown=true;\
@@ -82,7 +80,6 @@ pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
     let mut options = common_options()?;
 
     options.set_write_buffer_size(STATE_MEMTABLE_BYTES);
-    options.add_compact_on_deletion_collector_factory(TOMBSTONES_MAX, TOMBSTONES_MAX / 2, 0.0);
     // Most lookups are of keys that were not written recently. A filter spares them the search of
     // each memtable.
     options.set_memtable_whole_key_filtering(true);
@@ -97,6 +94,10 @@ pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
     options.set_level_compaction_dynamic_level_bytes(true);
     options.set_target_file_size_base(64 * MIB as u64);
     options.set_max_bytes_for_level_base(256 * MIB as u64);
+    // A compaction needs disk space for its output, and level 0 waits until it has finished.
+    options.set_max_compaction_bytes(512 * MIB as u64);
+    // Read the deletion counts of the newest files, so that a restart does not forget them.
+    options.set_skip_stats_update_on_db_open(false);
 
     let mut table = table_options(cache);
     table.set_block_size(8 << 10);
@@ -170,6 +171,18 @@ pub fn flush_now() -> FlushOptions {
     flush
 }
 
+/// Returns the options for compacting deleted rows. Unless `rewrites_last_level` is set, a file of
+/// that level is rewritten only if a newer file overlaps it.
+pub(crate) fn compact_deleted_rows(rewrites_last_level: bool) -> CompactOptions {
+    let mut options = CompactOptions::default();
+    // Automatic compactions must run between its parts, or writes would stall.
+    options.set_exclusive_manual_compaction(false);
+    if rewrites_last_level {
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+    }
+    options
+}
+
 /// Starts a flush of the log in the background, unless flushes or compactions are behind. In a
 /// simulation, always flushes and waits.
 ///
@@ -204,10 +217,7 @@ fn common_options() -> Result<Options, rocksdb::Error> {
     let option_string = if is_simulated() {
         SIMULATED_OPTIONS.to_owned()
     } else {
-        format!(
-            "memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS_MAX};\
-             memtable_op_scan_flush_trigger={TOMBSTONES_MAX}"
-        )
+        format!("memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS_MAX}")
     };
     let mut options = Options::default().get_options_from_string(option_string)?;
 
@@ -230,7 +240,11 @@ fn common_options() -> Result<Options, rocksdb::Error> {
     // Do not read every file's statistics on open.
     options.set_skip_stats_update_on_db_open(true);
 
-    // Tenure exports its own metrics.
+    // Tenure exports a few of RocksDB's counters among its own metrics.
+    if !is_simulated() {
+        options.enable_statistics();
+        options.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);
+    }
     options.set_stats_dump_period_sec(0);
     options.set_stats_persist_period_sec(0);
     // Send RocksDB's log to `tracing` instead of LOG files in the data directory.
@@ -287,6 +301,6 @@ mod tests {
             }
         }
 
-        assert_eq!(priorities, [own, own]);
+        assert_eq!(priorities, [own; 3]);
     }
 }

@@ -1,6 +1,8 @@
 //! Immutable views of the state, each pinned at one applied index. A view belongs to one generation
 //! (state database), and all its reads fail after a snapshot install replaces that generation.
 
+mod applied_scan;
+
 use std::{
     any::Any,
     collections::BTreeMap,
@@ -10,6 +12,7 @@ use std::{
 use bytes::Bytes;
 use rocksdb::{DB, ReadOptions, Snapshot};
 
+use self::applied_scan::ScanLimits;
 pub use crate::state::error::ViewError;
 use crate::{
     codec::CodecError,
@@ -196,7 +199,12 @@ impl View {
         end: &[u8],
         limit: usize,
     ) -> Result<Vec<(Bytes, Record)>, ViewError> {
-        Ok(self.scan_bounded(start, end, limit, SCAN_BYTES_MAX)?.rows)
+        let limits = ScanLimits {
+            looks_ahead: false,
+            ..ScanLimits::new(limit, SCAN_BYTES_MAX)
+        };
+
+        Ok(self.scan_within(start, end, limits)?.rows)
     }
 
     /// Like [`Self::scan`], but stops once keys and payloads reach `bytes_max`, and reports whether
@@ -208,9 +216,13 @@ impl View {
         limit: usize,
         bytes_max: usize,
     ) -> Result<Scan, ViewError> {
+        self.scan_within(start, end, ScanLimits::new(limit, bytes_max))
+    }
+
+    fn scan_within(&self, start: &[u8], end: &[u8], limits: ScanLimits) -> Result<Scan, ViewError> {
         let written = self.1.as_ref().map(|rows| rows.range(start, end));
         let Some(mut written) = written.filter(|written| !written.is_empty()) else {
-            return self.scan_applied(start, end, limit, bytes_max);
+            return self.scan_applied(start, end, limits);
         };
 
         let mut scan = Scan::default();
@@ -219,8 +231,9 @@ impl View {
 
         // Uncommitted deletions can empty a page of applied rows, so this may take several.
         loop {
-            let page_rows = limit.saturating_add(written.len()).max(1);
-            let page = self.scan_applied(&from, end, page_rows, bytes_max.max(1))?;
+            let page_rows = limits.rows.saturating_add(written.len()).max(1);
+            let page_limits = ScanLimits::new(page_rows, limits.bytes.max(1));
+            let page = self.scan_applied(&from, end, page_limits)?;
             let mut later = BTreeMap::new();
             if let Some((last, _)) = page.rows.last().filter(|_| page.more) {
                 from = [last.as_ref(), &[0]].concat();
@@ -235,7 +248,7 @@ impl View {
             rows.extend(std::mem::replace(&mut written, later));
             for (key, record) in rows {
                 let Some(record) = record else { continue };
-                if scan.rows.len() >= limit || bytes >= bytes_max {
+                if limits.are_reached(scan.rows.len(), bytes) {
                     scan.more = true;
                     return Ok(scan);
                 }
@@ -247,41 +260,6 @@ impl View {
                 return Ok(scan);
             }
         }
-    }
-
-    fn scan_applied(
-        &self,
-        start: &[u8],
-        end: &[u8],
-        limit: usize,
-        bytes_max: usize,
-    ) -> Result<Scan, ViewError> {
-        self.check_not_replaced()?;
-        let mut scan = Scan::default();
-        if start >= end {
-            return Ok(scan);
-        }
-
-        let mut options = ReadOptions::default();
-        options.set_iterate_upper_bound(end);
-        let mut rows = self.0.snapshot.raw_iterator_opt(options);
-        rows.seek(start);
-
-        let mut bytes = 0;
-        while let Some((key, value)) = rows.item() {
-            if scan.rows.len() >= limit || bytes >= bytes_max {
-                scan.more = true;
-                break;
-            }
-            let record = decode_record(value)?;
-            bytes += key.len() + record.value.len();
-            scan.rows.push((Bytes::copy_from_slice(key), record));
-            rows.next();
-        }
-        rows.status()?;
-
-        self.count_rows_read(scan.rows.len());
-        Ok(scan)
     }
 
     /// Returns up to `limit` keys from `start` (inclusive) to `end` (exclusive), in order. It is

@@ -3,11 +3,13 @@
 //! the tombstone's revision. Every lease has an expiry time, so expiration eventually removes any
 //! lease that cleanup misses.
 
-use super::{LeaseError, credential};
+use std::collections::BTreeMap;
+
+use super::{LeaseError, credential, entry::validate_including_issuing};
 use crate::{
     barrier::{Barrier, NameChain, TokenHash},
     state::{
-        BatchLeases, BatchOwner, Due, DueKind, Event, EventKind, EventSubject, Leases,
+        BatchLeases, BatchOwner, Credentials, Due, DueKind, Event, EventKind, EventSubject, Leases,
         LeasesByToken, PrefixTombstones, ReadError, RevocationStage, Row, TimeIndex, Txn, key_of,
         range_of, successor,
     },
@@ -159,6 +161,49 @@ pub(crate) fn delete_batch_token_leases(
     }
 
     Ok((last, deleted_any))
+}
+
+/// Visits the next `limit` external credentials after `after`, and deletes the leases of those whose
+/// token was revoked, which queues their revocation. Responds with the last one visited, if any.
+pub fn queue_revoked_credentials(
+    context: Context<'_>,
+    after: Option<&NameChain>,
+    limit: usize,
+) -> Result<Plan<Option<NameChain>>, LeaseError> {
+    let view = context.view;
+    let termination = Termination::new(EventKind::Revoked, context.now);
+
+    let (mut start, end) = range_of::<Credentials>(&[]);
+    if let Some(after) = after {
+        start = successor(&key_of::<Credentials>(after));
+    }
+    let mut rows = view.peek_keys::<Credentials>((start, end), limit)?;
+
+    // Nothing has expired at time 0, so a lease is invalid only if it was revoked. That is
+    // permanent, so the transaction need not depend on these reads.
+    let untracked_view = view.fork();
+    let without_expiry = Context {
+        view: &untracked_view,
+        now: UnixMillis::new(0),
+        ..context
+    };
+
+    let mut txn = Txn::default();
+    let mut owners = BTreeMap::new();
+    for (key, _) in &rows {
+        // A damaged record must not block the others. Cleanup reports it on reaching its token.
+        if let Ok(Some(lease)) = view.peek_row::<Leases>(key)
+            && let Ok(None) = validate_including_issuing(without_expiry, lease, &mut owners)
+            && let Some(lease) = view.get::<Leases>(key)?
+        {
+            remove(view.barrier(), &mut txn, &lease, termination);
+        }
+    }
+
+    Ok(Plan {
+        txn,
+        response: rows.pop().map(|(key, _)| key),
+    })
 }
 
 /// How and when a lease terminated, as reported to watchers.

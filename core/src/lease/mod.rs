@@ -27,7 +27,7 @@ pub use action::{
     GrantLease, LeaseListScope, ListLeases, LookupLease, ReadPayload, RenewLease,
     RenewMalformedLease, RevokeLease, RevokePrefix,
 };
-pub use cleanup::{PrefixCursor, PrefixProgress, clean_up_prefix};
+pub use cleanup::{PrefixCursor, PrefixProgress, clean_up_prefix, queue_revoked_credentials};
 pub(crate) use cleanup::{Termination, delete_batch_token_leases, delete_token_leases, remove};
 pub use error::{LeaseError, LeasePrecondition};
 pub use grant::{GrantRequest, GrantedLease, grant};

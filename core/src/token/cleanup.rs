@@ -5,6 +5,8 @@
 //! token's leases are deleted before the token. The tombstone is deleted only after a full pass
 //! finds nothing under it.
 
+use std::collections::{BTreeMap, VecDeque};
+
 use super::{
     Context, Plan, TokenError,
     revoke::{has_children, remove},
@@ -17,6 +19,9 @@ use crate::{
         range_of, successor,
     },
 };
+
+/// The number of a token's children that are read at a time.
+const CHILDREN_PAGE_ROWS: usize = 64;
 
 /// Position of a tree cleanup between steps. It is only an optimization: cleanup can restart from
 /// the default cursor at any time.
@@ -123,12 +128,22 @@ fn walk_tree(
     budget: &mut usize,
 ) -> Result<(), TokenError> {
     let view = context.view;
+    let mut children: BTreeMap<TokenHash, VecDeque<TokenHash>> = BTreeMap::new();
+    // The token that was pushed last. A leaf is deleted next, and need not be read again.
+    let mut pushed: Option<Row<Tokens>> = None;
+
     while *budget > 0 {
         let Some((node, after)) = cursor.stack.last_mut() else {
             break;
         };
         let node = *node;
-        let Some(child) = next_child(view, &node, after.as_ref())? else {
+
+        let unvisited = children.entry(node).or_default();
+        if unvisited.is_empty() {
+            *unvisited = next_children(view, &node, after.as_ref(), *budget)?;
+        }
+
+        let Some(child) = unvisited.pop_front() else {
             let deleted =
                 lease::delete_token_leases(context, txn, &node, tombstone_revision, *budget)?;
             cursor.found_revoked |= deleted > 0;
@@ -141,9 +156,14 @@ fn walk_tree(
             *budget -= deleted;
             cursor.stack.pop();
             if !cursor.stack.is_empty() {
+                let row = match pushed.take() {
+                    None => view.get::<Tokens>(&node)?,
+                    leaf => leaf,
+                };
+
                 // Check the revocation again: a new token may have reused this custom ID since the
                 // token was pushed onto the stack.
-                if let Some(row) = view.get::<Tokens>(&node)?
+                if let Some(row) = row
                     && is_revoked(context, &node, &row)
                 {
                     remove(view, txn, &node, &row.value, row.create_revision)?;
@@ -160,7 +180,10 @@ fn walk_tree(
 
         match view.get::<Tokens>(&child)? {
             None => txn.delete::<TokenChildren>(&(node, child)),
-            Some(row) if is_revoked(context, &child, &row) => cursor.stack.push((child, None)),
+            Some(row) if is_revoked(context, &child, &row) => {
+                cursor.stack.push((child, None));
+                pushed = Some(row);
+            }
             // An orphaned child is no longer part of this tree and stays valid.
             Some(_) => {}
         }
@@ -216,15 +239,17 @@ pub fn sweep_marker(
     Ok(Plan { txn, response })
 }
 
-fn next_child(
+fn next_children(
     view: &View<'_>,
     parent: &TokenHash,
     after: Option<&TokenHash>,
-) -> Result<Option<TokenHash>, ReadError> {
+    limit: usize,
+) -> Result<VecDeque<TokenHash>, ReadError> {
     let (mut start, end) = range_of::<TokenChildren>(parent.as_bytes());
     if let Some(after) = after {
         start = successor(&key_of::<TokenChildren>(&(*parent, *after)));
     }
-    let first = view.scan::<TokenChildren>((start, end), 1)?;
-    Ok(first.first().map(|row| row.key.1))
+
+    let rows = view.scan::<TokenChildren>((start, end), limit.min(CHILDREN_PAGE_ROWS))?;
+    Ok(rows.iter().map(|row| row.key.1).collect())
 }

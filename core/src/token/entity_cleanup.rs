@@ -2,20 +2,16 @@
 //! entity, so one pass over all tokens and batch token leases serves every tombstone that existed
 //! when it began.
 
-use super::{Context, Plan, TokenError, path_revocation::retained_until, revoke::revoke_covered};
+use super::{Context, Plan, TokenError, path_revocation::retained_until, table_walk};
 use crate::{
     barrier::{NameChain, TokenHash},
     lease,
     random::Random,
     state::{
-        BatchOwner, CleanupQueue, CleanupTask, EntityTombstones, Tokens, Txn, key_of, range_of,
-        successor,
+        BatchOwner, CleanupQueue, CleanupTask, EntityTombstones, Txn, key_of, range_of, successor,
     },
     types::EntityId,
 };
-
-/// The number of tokens that a step reads for each one that it may revoke. Few of them match.
-const ROWS_PER_REVOCATION: usize = 4;
 
 /// Position of a pass between steps. Cleanup can restart without it at any time.
 #[derive(Clone, Debug)]
@@ -93,30 +89,16 @@ fn revoke_tokens(
     limit: usize,
     random: &mut dyn Random,
 ) -> Result<Option<TokenHash>, TokenError> {
-    let (mut start, end) = range_of::<Tokens>(&[]);
-    if let Some(after) = &after {
-        start = successor(&key_of::<Tokens>(after));
-    }
-    let rows = context
-        .view
-        .peek::<Tokens>((start, end), limit.saturating_mul(ROWS_PER_REVOCATION))?;
+    let revocations = context.revocations;
 
-    let mut last = None;
-    let mut revoked = 0;
-    for row in rows {
-        last = Some(row.key);
-        if context
-            .revocations
-            .revokes_entity(row.value.entity, row.create_revision)
-        {
-            revoked += usize::from(revoke_covered(context, txn, row, random)?);
-        }
-        if revoked >= limit {
-            break;
-        }
-    }
-
-    Ok(last)
+    table_walk::revoke_next(
+        context,
+        txn,
+        after,
+        limit,
+        |row| revocations.revokes_entity(row.value.entity, row.create_revision),
+        random,
+    )
 }
 
 /// Checks the next `limit` entity tombstones after `after`, and deletes those that no token can need

@@ -10,14 +10,12 @@
 //! reads the tombstones for each prefix of the token's source path, but only if the token is no
 //! newer than the latest path revocation.
 
-use super::{Context, Plan, TokenError, entry::ROOT_PATH, revoke::revoke_covered};
+use super::{Context, Plan, TokenError};
 use crate::{
     barrier::NameChain,
-    lease,
     random::Random,
     state::{
-        CleanupQueue, CleanupTask, TokenLeases, TokenPathTombstones, Tokens, Txn, Urgency, key_of,
-        range_of, successor,
+        CleanupQueue, CleanupTask, TokenPathTombstones, Txn, Urgency, key_of, range_of, successor,
     },
     types::{
         Path, UnixMillis,
@@ -91,150 +89,4 @@ pub fn queue_old_path_tombstones(
 pub(super) fn retained_until(revoked: UnixMillis) -> UnixMillis {
     let retention_ms = BATCH_TTL_SECONDS_MAX * 1_000 + TOKEN_PATH_TOMBSTONE_MARGIN_MS;
     revoked.saturating_add_ms(retention_ms)
-}
-
-/// Position of a path cleanup between steps. It is only an optimization: cleanup can restart from
-/// the default cursor at any time.
-#[derive(Clone, Debug, Default)]
-pub struct PathCursor {
-    /// Revision of the tombstone that this pass cleans up.
-    revision: u64,
-    /// The last row visited.
-    position: Position,
-    /// Whether this pass has found a revoked record.
-    found: bool,
-}
-
-/// The phase of a pass, and the last row visited in it.
-#[derive(Clone, Debug)]
-enum Position {
-    /// Stored tokens, which are processed first.
-    Tokens(Option<NameChain>),
-    /// Leases of batch tokens.
-    Leases(Option<(NameChain, NameChain)>),
-}
-
-impl Default for Position {
-    fn default() -> Self {
-        Self::Tokens(None)
-    }
-}
-
-/// Progress of a path cleanup after a step.
-#[derive(Clone, Debug)]
-pub enum PathProgress {
-    /// Continue from this cursor.
-    More(PathCursor),
-    /// No revoked token remains. The tombstone is retained while batch tokens may still be
-    /// unexpired.
-    Done,
-}
-
-/// Plans one cleanup step for a path tombstone, visiting at most `limit` rows. New tokens under the
-/// path are valid and do not conflict with the step.
-pub fn clean_up_path(
-    context: Context<'_>,
-    path: &NameChain,
-    mut cursor: PathCursor,
-    limit: usize,
-    random: &mut dyn Random,
-) -> Result<Plan<PathProgress>, TokenError> {
-    let mut txn = Txn::default();
-    let Some(row) = context.view.get::<TokenPathTombstones>(path)? else {
-        // A tombstone on a shorter path has superseded this one.
-        txn.delete::<CleanupQueue>(&CleanupTask::Path(path.clone()));
-        return Ok(Plan {
-            txn,
-            response: PathProgress::Done,
-        });
-    };
-
-    let tombstone_revision = row.mod_revision;
-    if cursor.revision != tombstone_revision {
-        cursor = PathCursor {
-            revision: tombstone_revision,
-            ..PathCursor::default()
-        };
-    }
-
-    let step = CleanupStep {
-        context,
-        path,
-        tombstone_revision,
-        limit,
-    };
-    let (next, found) = match &cursor.position {
-        Position::Tokens(after) => {
-            let page = step.revoke_tokens(&mut txn, after.as_ref(), random)?;
-            let next = page.0.map(|last| Position::Tokens(Some(last)));
-            (Some(next.unwrap_or(Position::Leases(None))), page.1)
-        }
-        Position::Leases(after) => {
-            let after = after.as_ref();
-            let page =
-                lease::delete_batch_token_leases(context, &mut txn, path, after, limit, |owner| {
-                    owner.created_revision <= tombstone_revision
-                })?;
-            (page.0.map(|last| Position::Leases(Some(last))), page.1)
-        }
-    };
-
-    cursor.found |= found;
-    let response = match (next, cursor.found) {
-        (Some(position), _) => PathProgress::More(PathCursor { position, ..cursor }),
-        // Verify with another pass: nothing may remain when the tombstone is deleted.
-        (None, true) => PathProgress::More(PathCursor::default()),
-        (None, false) => {
-            txn.delete::<CleanupQueue>(&CleanupTask::Path(path.clone()));
-            if retained_until(row.value) <= context.now {
-                txn.delete::<TokenPathTombstones>(path);
-            }
-            PathProgress::Done
-        }
-    };
-
-    Ok(Plan { txn, response })
-}
-
-/// The parameters of one cleanup step.
-struct CleanupStep<'a> {
-    context: Context<'a>,
-    path: &'a NameChain,
-    tombstone_revision: u64,
-    limit: usize,
-}
-
-impl CleanupStep<'_> {
-    /// Revokes the next stored tokens that the path tombstone covers. Returns the last row visited,
-    /// if any, and whether any token was revoked.
-    fn revoke_tokens(
-        &self,
-        txn: &mut Txn,
-        after: Option<&NameChain>,
-        random: &mut dyn Random,
-    ) -> Result<(Option<NameChain>, bool), TokenError> {
-        let context = self.context;
-        let view = self.context.view;
-        let (mut start, end) = range_of::<TokenLeases>(self.path.as_bytes());
-        if let Some(after) = after {
-            start = successor(&key_of::<TokenLeases>(after));
-        }
-        let rows = view.peek::<TokenLeases>((start, end), self.limit)?;
-        let last = rows.last().map(|row| row.key.clone());
-
-        let mut found = false;
-        for row in rows {
-            let hash = row.value;
-            let token = view.get::<Tokens>(&hash)?;
-            let Some(token) = token.filter(|token| token.value.path != ROOT_PATH) else {
-                continue;
-            };
-
-            if token.create_revision <= self.tombstone_revision {
-                found |= revoke_covered(context, txn, token, random)?;
-            }
-        }
-
-        Ok((last, found))
-    }
 }

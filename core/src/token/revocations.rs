@@ -184,7 +184,7 @@ impl Revocations {
     }
 
     /// Returns the revision of a token's orphan marker.
-    pub(super) fn marker(&self, hash: &TokenHash) -> Option<u64> {
+    pub fn marker(&self, hash: &TokenHash) -> Option<u64> {
         self.markers.get(hash).copied()
     }
 
@@ -219,7 +219,7 @@ impl Revocations {
     }
 
     /// Returns the revision of a token's tombstone.
-    pub(super) fn tombstone(&self, hash: &TokenHash) -> Option<u64> {
+    pub fn tombstone(&self, hash: &TokenHash) -> Option<u64> {
         self.tombstones.get(hash).copied()
     }
 

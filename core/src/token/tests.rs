@@ -7,8 +7,10 @@ mod entity_revocation;
 mod kinds;
 pub(crate) mod logins;
 mod model;
+mod path_cleanup;
 mod protected;
 pub(crate) mod races;
+mod scans;
 mod scenarios;
 mod spellings;
 
@@ -402,6 +404,7 @@ impl TestCluster {
                         &TokenFilter::default(),
                         after.as_ref(),
                         limit,
+                        &Default::default,
                     )
                 })
                 .unwrap();

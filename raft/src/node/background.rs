@@ -36,7 +36,7 @@ impl Core {
 impl Node {
     /// Spawns the background tasks. They stop with the node, or when it is fenced.
     pub(super) fn start_background_tasks(&self) {
-        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 17] = [
+        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 18] = [
             |node| Box::pin(async move { node.campaign_after_restart().await }),
             |node| Box::pin(async move { node.run_watchdog().await }),
             |node| {
@@ -57,6 +57,13 @@ impl Node {
             |node| Box::pin(async move { node.watch_leader_disconnect().await }),
             |node| Box::pin(async move { node.replace_resigned_leader().await }),
             |node| Box::pin(async move { node.compact_log().await }),
+            |node| {
+                Box::pin(async move {
+                    if let Some(core) = node.core() {
+                        core.state.compact_deleted_rows().await;
+                    }
+                })
+            },
             |node| Box::pin(async move { node.replace_stale_snapshots().await }),
             |node| Box::pin(async move { node.run_periodic_tasks().await }),
         ];

@@ -1,6 +1,6 @@
 //! Replaces a snapshot that wastes disk space. A snapshot shares its table files with the state, so
 //! it costs nothing until compaction rewrites them. A busy node soon takes the next snapshot anyway,
-//! but a quiet one would store both copies indefinitely.
+//! unless it compacts much more than it writes. A quiet one would store both copies indefinitely.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A node is quiet if its log grows by less than this between two checks.
 const QUIET_LOG_BYTES: u64 = 1 << 20;
 /// A quiet node replaces a snapshot whose obsolete files exceed this size.
-const OBSOLETE_BYTES_MAX: u64 = 64 << 20;
-/// A snapshot flushes the state, which can start the compaction that makes the snapshot stale. This
-/// pause keeps the two from repeating while a node steadily deletes rows.
-const PAUSE_AFTER_REPLACING: Duration = Duration::from_secs(600);
+const QUIET_OBSOLETE_BYTES_MAX: u64 = 64 << 20;
+/// The same for a busy node. A snapshot flushes the state, so it must be well above what the
+/// compaction of one flushed file rewrites, or the two would repeat.
+const BUSY_OBSOLETE_BYTES_MAX: u64 = 768 << 20;
 
 impl Node {
     pub(super) async fn replace_stale_snapshots(&self) {
@@ -24,17 +24,19 @@ impl Node {
         loop {
             let before = core.log.bytes_since_purge();
             sleep(CHECK_INTERVAL).await;
+
             // The count restarts with each snapshot.
-            let growth = core.log.bytes_since_purge().checked_sub(before);
-            if growth.is_none_or(|bytes| bytes >= QUIET_LOG_BYTES) {
-                continue;
-            }
+            let bytes_max = match core.log.bytes_since_purge().checked_sub(before) {
+                None => continue,
+                Some(..QUIET_LOG_BYTES) => QUIET_OBSOLETE_BYTES_MAX,
+                Some(_) => BUSY_OBSOLETE_BYTES_MAX,
+            };
+
             let state = core.state.clone();
             let obsolete = spawn_blocking(move || state.obsolete_snapshot_bytes()).await;
             // An error means that the state is being replaced, or the watchdog reports it.
-            if matches!(obsolete, Ok(Ok(bytes)) if bytes > OBSOLETE_BYTES_MAX) {
+            if matches!(obsolete, Ok(Ok(bytes)) if bytes > bytes_max) {
                 self.snapshot().await;
-                sleep(PAUSE_AFTER_REPLACING).await;
             }
         }
     }

@@ -7,17 +7,20 @@ use std::{
 };
 
 use prost::Message;
-use rocksdb::{Cache, DB};
+use rocksdb::{Cache, DB, Options};
 use tenure_proto::internal;
 
 use super::{
     closer::Closer,
+    deleted_rows::SlowScans,
     error::{StateError, ViewError},
     keys,
     rows_read::RowsRead,
 };
 use crate::{
-    codec, files,
+    codec,
+    database_stats::DatabaseStats,
+    files,
     limits::BASELINE_CLUSTER_VERSION,
     rocks,
     types::{LogId, Revision, StoredMembership},
@@ -29,7 +32,10 @@ pub(crate) struct Generation {
     dir: PathBuf,
     /// `None` only during drop.
     db: Option<DB>,
+    /// The options that `db` was opened with, which hold its statistics.
+    options: Options,
     retired: AtomicBool,
+    slow_scans: SlowScans,
     rows_read: RowsRead,
     closer: Closer,
 }
@@ -45,7 +51,8 @@ impl Generation {
         closer: Closer,
     ) -> Result<Self, StateError> {
         files::create_private_dir(&dir)?;
-        let db = DB::open(&rocks::state_options(cache)?, &dir)?;
+        let options = rocks::state_options(cache)?;
+        let db = DB::open(&options, &dir)?;
 
         match db.get(keys::CLUSTER)? {
             Some(found) => check_cluster(&found, cluster_id)?,
@@ -63,7 +70,9 @@ impl Generation {
             number,
             dir,
             db: Some(db),
+            options,
             retired: AtomicBool::new(false),
+            slow_scans: SlowScans::default(),
             rows_read,
             closer,
         })
@@ -74,9 +83,19 @@ impl Generation {
         self.db.as_ref().ok_or(ViewError::GenerationReplaced)
     }
 
+    /// Returns the database's statistics. May block.
+    pub fn stats(&self) -> Result<DatabaseStats, ViewError> {
+        Ok(DatabaseStats::read(self.db()?, &self.options)?)
+    }
+
     /// Returns the counter of rows read.
     pub fn rows_read(&self) -> &RowsRead {
         &self.rows_read
+    }
+
+    /// Returns the record of scans that skipped many deleted rows.
+    pub fn slow_scans(&self) -> &SlowScans {
+        &self.slow_scans
     }
 
     /// Returns the generation number, which grows with every install.

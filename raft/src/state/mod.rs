@@ -6,10 +6,13 @@
 //! - [`machine`]: the state machine that openraft drives.
 //! - [`restore`]: replaces all application records with those of a backup.
 //! - [`open`], [`install`]: track the current generation across crashes.
+//! - [`deleted_rows`], [`compactor`]: return the space of deleted rows.
 //! - [`stored`]: reads a stopped node's state without changing it.
 
 mod apply;
 mod closer;
+mod compactor;
+mod deleted_rows;
 pub(crate) mod error;
 pub(crate) mod generation;
 mod install;

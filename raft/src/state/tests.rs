@@ -23,6 +23,7 @@ use crate::{
 };
 
 mod cluster_version;
+mod deleted_rows;
 mod swap;
 mod uncommitted;
 
@@ -540,14 +541,9 @@ async fn deleted_rows_that_slow_a_scan_down_are_compacted_away() {
         command_entry(2, &command(2, 2, vec![deletes])),
     ];
     apply(&mut machine, entries).await.unwrap();
-    assert!(
-        state
-            .view()
-            .unwrap()
-            .scan(b"\x02j", b"\x02k", 1)
-            .unwrap()
-            .is_empty()
-    );
+
+    let compacted = state.clone();
+    tokio::spawn(async move { compacted.compact_deleted_rows().await });
 
     let generation = Arc::clone(state.view().unwrap().generation());
     let stored_rows = || {
@@ -560,11 +556,13 @@ async fn deleted_rows_that_slow_a_scan_down_are_compacted_away() {
         in_memory.iter().sum::<u64>() + files.iter().map(|file| file.num_entries).sum::<u64>()
     };
     let deadline = Instant::now() + tenure_testing::time_limit(Duration::from_secs(30));
-    // RocksDB starts the flush at a later write, and the last compaction when a later view is
-    // dropped.
     for index in 3.. {
         apply(&mut machine, vec![one_put(index)]).await.unwrap();
-        drop(state.view().unwrap());
+        for _ in 0..20 {
+            let found = state.view().unwrap().scan(b"\x02j", b"\x02k", 1);
+            assert!(found.unwrap().is_empty());
+        }
+
         let rows = stored_rows();
         if rows < 2_000 {
             break;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tenure_core::{state::Txn, token::Context, types::UnixMillis};
 
-use super::{retry_queue::RetryQueue, time_index::TimeIndexCursors};
+use super::{bulk_cleanup::BulkCleanups, retry_queue::RetryQueue, time_index::TimeIndexCursors};
 use crate::{
     error::Error,
     problems::Problems,
@@ -135,6 +135,7 @@ pub(super) struct Shared {
     /// Failed work that is waiting for its backoff.
     pub(super) retry_queue: RetryQueue,
     pub(super) time_index: TimeIndexCursors,
+    pub(super) bulk: BulkCleanups,
 }
 
 /// The expiration manager's dependencies.

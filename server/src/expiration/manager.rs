@@ -1,7 +1,7 @@
 //! The expiration manager's loop: plans a step of the next job that has work, commits it, and
 //! adjusts the job's batch size to the result.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use tenure_core::{
     quota,
@@ -14,6 +14,8 @@ use tenure_raft::batch::SubmitError;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
+    bulk_cleanup::BulkCleanups,
+    gap_cache::GapCache,
     hold::expiration_hold,
     idle::{IdleWait, idle_wait},
     job::{Expiration, Job, JobKind, Shared, Step},
@@ -95,6 +97,7 @@ impl Manager {
                 deps,
                 retry_queue: RetryQueue::default(),
                 time_index: TimeIndexCursors::default(),
+                bulk: BulkCleanups::default(),
             },
         }
     }
@@ -128,7 +131,8 @@ impl Manager {
                     if self.shared.retry_queue.reset_if_empty() {
                         self.reporter.clear_deferred();
                     }
-                    self.shared.deps.wakeup.wait(idle.until, idle.timeout).await;
+                    let timeout = self.shared.bulk.limit_sleep(idle.timeout);
+                    self.shared.deps.wakeup.wait(idle.until, timeout).await;
                     pause_point("expiration manager woken").await;
                 }
                 Err(error) => {
@@ -154,7 +158,9 @@ impl Manager {
         let started = Instant::now();
         let deadline = started + STEP_TIMEOUT;
         self.retry_deferred();
+        self.shared.bulk.end_rest_if_due();
         let pinned = self.pin_state(deadline).await?;
+        let pins_before = state.pins.load(Relaxed);
 
         // After a restore, expiration is held (suspended) until an operator resumes it.
         let is_expiration_held = expiration_hold(&pinned.state)?.is_some();
@@ -201,6 +207,11 @@ impl Manager {
                         let transactions = revision.saturating_sub(pinned.state.revision());
                         self.scheduler.record_load(started.elapsed(), transactions);
                     }
+
+                    let requests = state.pins.load(Relaxed).wrapping_sub(pins_before);
+                    self.shared
+                        .bulk
+                        .rest_after_step(started.elapsed(), requests);
                     return Ok(StepOutcome::Progress(kind));
                 }
                 Attempt::Rejected(reason) => {
@@ -369,7 +380,8 @@ fn plan<'job>(
     keys: &Unsealed,
     pinned: &Pinned,
 ) -> Result<Option<(Option<ViewReadSet>, Step<'job>)>, Error> {
-    let view = View::new(&pinned.state, &keys.barrier);
+    let store = GapCache::new(&pinned.state);
+    let view = View::new(&store, &keys.barrier);
     let ttl = shared.deps.state.ttl.load();
     let context = pinned.context(&view, keys, &ttl, &(), None);
     let Some(mut step) = job.plan(context, shared, rows)? else {

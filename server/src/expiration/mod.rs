@@ -12,6 +12,9 @@
 //! their steps, in the order and size that the `scheduler` chooses. All of their state is only an
 //! optimization: starting again from nothing is always correct.
 
+mod bulk_cleanup;
+mod due_reader;
+mod gap_cache;
 mod hold;
 mod idle;
 mod job;

@@ -5,7 +5,7 @@
 //! so the counts do not depend on which release wrote the state, and applying Raft entries needs no
 //! extra reads.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use prometheus_client::metrics::counter::Counter;
 use tenure_core::state::{StoreError, successor};
@@ -132,12 +132,12 @@ impl RecordCounter {
     }
 
     /// Adjusts the counts of `old` for the keys written since. A put may replace a record and a
-    /// delete may find none, so each key is looked up.
+    /// delete may find none, so each key is looked up. In key order, most lookups hit the cache.
     async fn adjust(
         &mut self,
         old: View,
         mut counts: Counts,
-        written: HashMap<Box<[u8]>, bool>,
+        written: BTreeMap<Box<[u8]>, bool>,
     ) -> Option<Counts> {
         if written.is_empty() {
             return Some(counts);

@@ -120,6 +120,7 @@ async fn start_store(
         ttl: Arc::new(ArcSwap::from_pointee(ttl)),
         waiting: Arc::default(),
         contention: Arc::default(),
+        pins: Arc::default(),
     })
 }
 

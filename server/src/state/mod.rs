@@ -17,7 +17,14 @@ mod waiting;
 mod wakeup;
 mod watch_index;
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    net::IpAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
 
 use arc_swap::ArcSwap;
 use tenure_core::{
@@ -45,12 +52,15 @@ pub use self::{
     store::{StateView, transaction},
     waiting::WaitLimiter,
     wakeup::ExpirationWakeup,
-    watch_index::{EventPage, RevisionEvents, Subscription, Topic, Wakeup, WatchIndex},
+    watch_index::{
+        EventPage, EventTable, RevisionEvents, RevisionRange, Segment, Subscription, Topic, Wakeup,
+        WatchIndex,
+    },
 };
 pub(crate) use self::{
     store::store_error,
     submitter::{Prepared, Submitter, conflict_counter},
-    waiting::ActiveNodeWait,
+    waiting::{ActiveNodeWait, StreamMessage},
 };
 use crate::error::Error;
 
@@ -70,6 +80,8 @@ pub struct State {
     pub waiting: Arc<WaitLimiter>,
     /// Orders the requests that conflict on a row.
     pub contention: Arc<Contention>,
+    /// Counts the calls of [`State::pin`], which every request makes. It wraps around.
+    pub pins: Arc<AtomicU32>,
 }
 
 /// A pinned state, with its revocations and time.
@@ -177,6 +189,8 @@ impl State {
     /// # Errors
     /// There is no leader, the state is being replaced, or the deadline has passed.
     pub async fn pin(&self, confirm: bool, deadline: Instant) -> Result<Pinned, Error> {
+        self.pins.fetch_add(1, Ordering::Relaxed);
+
         let mut active_node = self.active_node_wait(deadline, 0);
         let mut confirmed_ms = 0;
         if confirm {

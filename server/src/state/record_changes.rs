@@ -2,7 +2,7 @@
 //! that their counts can be kept up to date without scanning them.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{BTreeMap, VecDeque},
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
@@ -110,7 +110,7 @@ impl RecordChanges {
 
     /// Removes the writes up to `revision`, and returns whether each written key exists at that
     /// revision. Returns `None` if writes since the last call are missing.
-    pub fn take_up_to(&self, revision: u64) -> Option<HashMap<Box<[u8]>, bool>> {
+    pub fn take_up_to(&self, revision: u64) -> Option<BTreeMap<Box<[u8]>, bool>> {
         let mut queue = self.lock();
         let count = queue.writes.partition_point(|write| write.0 <= revision);
         let newer = queue.writes.split_off(count);
@@ -161,10 +161,10 @@ mod tests {
         let uncounted = put(vec![TAG, 0].into(), 2);
         changes.applied(&[put(key(1), 1), delete, uncounted, put(key(1), 3)]);
         for (revision, exists) in [(2, false), (3, true)] {
-            let expected = HashMap::from([(key(1)[..].into(), exists)]);
+            let expected = BTreeMap::from([(key(1)[..].into(), exists)]);
             assert_eq!(changes.take_up_to(revision), Some(expected));
         }
-        assert_eq!(changes.take_up_to(4), Some(HashMap::new()));
+        assert_eq!(changes.take_up_to(4), Some(BTreeMap::new()));
     }
 
     #[test]
@@ -180,7 +180,7 @@ mod tests {
             changes.applied(&entry);
             assert_eq!(changes.take_up_to(4), None);
             assert_eq!(changes.take_up_to(5), None);
-            assert_eq!(changes.take_up_to(6), Some(HashMap::new()));
+            assert_eq!(changes.take_up_to(6), Some(BTreeMap::new()));
         }
     }
 }

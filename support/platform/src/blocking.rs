@@ -11,7 +11,7 @@ use std::{
 };
 
 use tokio::{
-    runtime::Handle,
+    runtime::{Handle, RuntimeFlavor},
     sync::mpsc::{self, error::TrySendError},
     task::JoinHandle,
     time::timeout,
@@ -31,6 +31,15 @@ pub fn spawn_blocking<T: Send + 'static>(
         });
     }
     tokio::task::spawn_blocking(work)
+}
+
+/// Runs slow `work` on the current thread. If that is a worker of a multi-threaded runtime, its other
+/// tasks move to another thread first.
+pub fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
 }
 
 /// Precedes an fsync in the Raft log's [`spawn_worker`] loop, and takes as long as the simulated disk

@@ -27,6 +27,7 @@ const GROUPS: &[&[Limit]] = &[
     &[
         ("CLEANUP_ROWS_MAX", 1..=3),
         ("CLEANUP_LARGE_STEP_ROWS_MAX", 3..=8),
+        ("BULK_AFTER_STEPS", 1..=2),
     ],
     &[("INFLIGHT_REQUESTS_MAX", 16..=32)],
     &[("TRIM_AFTER_ROWS", 1..=3)],
@@ -37,6 +38,9 @@ const GROUPS: &[&[Limit]] = &[
     &[("EVENT_ROWS_READ_MAX", 1..=3)],
     &[("WATCH_EVENTS_SHARED_MAX", 1..=4)],
     &[("WATCH_MESSAGE_BYTES", 1..=300)],
+    &[("UNWATCHED_ROW_EVENTS_MAX", 0..=1)],
+    &[("WATCH_HISTORY_BYTES_MAX", 1..=2_000)],
+    &[("WATCH_UNINDEXED_REVISIONS_MAX", 0..=2)],
 ];
 
 /// The queues on the path of a write that make it wait when they are full, instead of rejecting it.

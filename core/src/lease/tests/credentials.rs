@@ -380,3 +380,31 @@ fn mount_is_removed_after_its_last_credential() {
     assert!(mounts(&cluster).is_empty());
     assert_eq!(cluster.credential_rows(), (0, 0, 0));
 }
+
+#[test]
+fn credentials_of_revoked_tokens_can_be_queued_before_their_tokens_are_deleted() {
+    let (mut cluster, root, mount) = TestCluster::with_database(40);
+    let parent = cluster.child(&root, "default");
+    let in_tree = cluster.child(&parent, "default");
+    let other = cluster.child(&root, "default");
+    let orphan = cluster.create_at(&root, crate::token::CreatePath::Orphan, Default::default());
+
+    cluster.issue_and_confirm(&in_tree, &mount);
+    cluster.issue_and_confirm(&orphan.unwrap().id, &mount);
+    let expired = cluster.issue_and_confirm(&other, &mount);
+
+    cluster.revoke(&parent, TokenTarget::Caller).unwrap();
+    cluster
+        .revoke_path(&root, "auth/token/create-orphan")
+        .unwrap();
+    // Expiration may be held after a restore, so a lease that has only expired must stay.
+    cluster.wait("1h");
+
+    cluster
+        .commit(|context, _| crate::lease::queue_revoked_credentials(context, None, 10))
+        .unwrap();
+
+    let left = cluster.rows::<Leases>().into_iter().map(|row| row.value.id);
+    assert_eq!(left.collect::<Vec<_>>(), [expired]);
+    assert_eq!(cluster.due_credentials().len(), 2);
+}

@@ -11,7 +11,10 @@ use tenure_core::{
 
 use crate::{
     error::Error,
-    expiration::job::{FirstRow, Job, JobKind, RunCondition, Shared, Step},
+    expiration::{
+        bulk_cleanup::Progress,
+        job::{FirstRow, Job, JobKind, RunCondition, Shared, Step},
+    },
     random::SystemRandom,
 };
 
@@ -19,8 +22,8 @@ pub(super) const JOB: JobKind = JobKind::new::<QueuedTasks>("CleanupQueue", RunC
 
 #[derive(Default)]
 struct QueuedTasks {
-    path_cursors: BTreeMap<NameChain, PathCursor>,
-    entity_cursor: Option<EntityCursor>,
+    paths: BTreeMap<NameChain, Progress<PathCursor>>,
+    entities: Progress<Option<EntityCursor>>,
     /// The task that was processed last.
     last_task: Option<CleanupTask>,
     /// The revision at which the queue was last found empty. The queue is not scanned again until a
@@ -29,14 +32,18 @@ struct QueuedTasks {
 }
 
 impl QueuedTasks {
-    /// Returns the next task that is not waiting in the retry queue, wrapping around at the end of
-    /// the cleanup queue.
+    /// Returns the next task that is neither resting nor waiting in the retry queue, wrapping around at
+    /// the end of the cleanup queue.
     fn next_task(&self, view: &View<'_>, shared: &Shared) -> Result<Option<CleanupTask>, Error> {
         let mut after = self.last_task.clone();
         let mut wrapped = false;
         loop {
             match token::next_cleanup_task(view, after.as_ref())? {
-                Some(task) if is_deferred(&task, shared) => after = Some(task),
+                Some(task)
+                    if is_deferred(&task, shared) || self.is_resting(&task, view, shared)? =>
+                {
+                    after = Some(task)
+                }
                 Some(task) => return Ok(Some(task)),
                 None if wrapped || after.is_none() => return Ok(None),
                 None => (after, wrapped) = (None, true),
@@ -44,13 +51,65 @@ impl QueuedTasks {
         }
     }
 
-    fn record_path(&mut self, path: NameChain, progress: PathProgress) {
-        match progress {
-            PathProgress::More(cursor) => self.path_cursors.insert(path.clone(), cursor),
-            PathProgress::Done => self.path_cursors.remove(&path),
+    fn is_resting(
+        &self,
+        task: &CleanupTask,
+        view: &View<'_>,
+        shared: &Shared,
+    ) -> Result<bool, Error> {
+        let steps = match task {
+            CleanupTask::Path(path) => self.paths.get(path).map_or(0, |progress| progress.steps),
+            CleanupTask::Entities => self.entities.steps,
+            CleanupTask::Cubbyhole(_) => return Ok(false),
         };
-        self.last_task = Some(CleanupTask::Path(path));
+
+        Ok(shared.bulk.must_wait(queued_revision(task, view)?, steps))
     }
+
+    fn plan_path(
+        &mut self,
+        context: Context<'_>,
+        path: NameChain,
+        rows: usize,
+    ) -> Result<Step<'_>, Error> {
+        let task = CleanupTask::Path(path.clone());
+        let revision = queued_revision(&task, context.view)?;
+
+        let cursor = self.paths.entry(path.clone()).or_default().cursor.clone();
+        let plan = token::clean_up_path(context, &path, cursor, rows, &mut SystemRandom)?;
+
+        Ok(Step::new(plan.txn, move |shared| {
+            if let PathProgress::More(cursor) = plan.response {
+                let progress = self.paths.entry(path).or_default();
+                shared.bulk.advance(progress, cursor, revision);
+            } else {
+                self.paths.remove(&path);
+            }
+            self.last_task = Some(task);
+        }))
+    }
+
+    fn plan_entities(&mut self, context: Context<'_>, rows: usize) -> Result<Step<'_>, Error> {
+        let revision = queued_revision(&CleanupTask::Entities, context.view)?;
+
+        let cursor = self.entities.cursor.clone();
+        let plan = token::clean_up_entities(context, cursor, rows, &mut SystemRandom)?;
+
+        Ok(Step::new(plan.txn, move |shared| {
+            match plan.response {
+                None => self.entities = Progress::default(),
+                cursor => shared.bulk.advance(&mut self.entities, cursor, revision),
+            }
+            self.last_task = Some(CleanupTask::Entities);
+        }))
+    }
+}
+
+/// Returns the revision of the latest revocation that has queued a task.
+fn queued_revision(task: &CleanupTask, view: &View<'_>) -> Result<u64, Error> {
+    Ok(view
+        .peek_revision::<CleanupQueue>(task)?
+        .unwrap_or(view.revision()))
 }
 
 /// Returns whether a task is waiting in the retry queue.
@@ -77,24 +136,13 @@ impl Job for QueuedTasks {
 
         Ok(match self.next_task(context.view, shared)? {
             None => {
-                self.empty_at_revision = Some(context.view.revision());
+                if !shared.bulk.is_resting() {
+                    self.empty_at_revision = Some(context.view.revision());
+                }
                 None
             }
-            Some(CleanupTask::Path(path)) => {
-                let cursor = self.path_cursors.get(&path).cloned().unwrap_or_default();
-                let plan = token::clean_up_path(context, &path, cursor, rows, &mut SystemRandom)?;
-                Some(Step::new(plan.txn, move |_| {
-                    self.record_path(path, plan.response);
-                }))
-            }
-            Some(CleanupTask::Entities) => {
-                let cursor = self.entity_cursor.clone();
-                let plan = token::clean_up_entities(context, cursor, rows, &mut SystemRandom)?;
-                Some(Step::new(plan.txn, move |_| {
-                    self.entity_cursor = plan.response;
-                    self.last_task = Some(CleanupTask::Entities);
-                }))
-            }
+            Some(CleanupTask::Path(path)) => Some(self.plan_path(context, path, rows)?),
+            Some(CleanupTask::Entities) => Some(self.plan_entities(context, rows)?),
             Some(CleanupTask::Cubbyhole(token)) => {
                 let is_deferred = |task: &CleanupTask| is_deferred(task, shared);
                 let plan = token::clean_up_cubbyholes(context, token, rows, is_deferred)?;

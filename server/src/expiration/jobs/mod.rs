@@ -9,6 +9,7 @@ mod kv_deletions;
 mod marker_sweep;
 mod old_tombstones;
 mod quotas;
+mod revoked_credentials;
 mod revoked_prefixes;
 pub(super) mod revoked_tokens;
 mod trim;
@@ -24,6 +25,7 @@ pub(super) const JOB_ORDER: &[JobKind] = &[
     revoked_prefixes::JOB,
     expiry::JOB,
     cleanup_queue::JOB,
+    revoked_credentials::JOB,
     expiry::JOB,
     marker_sweep::JOB,
     expiry::JOB,

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 
 use tenure_core::{
     barrier::TokenHash,
-    state::{Tombstones, key_of},
+    state::{Tokens, Tombstones, key_of},
     token::{self, Context, Revocations, TreeCursor, TreeProgress},
 };
 
 use crate::{
     error::Error,
     expiration::{
+        bulk_cleanup::{BulkCleanups, Progress},
         job::{FirstRow, Job, JobKind, RunCondition, Shared, Step},
         retry_queue::RetryQueue,
     },
@@ -22,18 +23,19 @@ pub(in crate::expiration) const JOB: JobKind =
 
 #[derive(Default)]
 struct RevokedTokens {
-    cursors: BTreeMap<TokenHash, TreeCursor>,
+    cursors: BTreeMap<TokenHash, Progress<TreeCursor>>,
     /// The tombstone that was processed last.
     last_root: Option<TokenHash>,
 }
 
 impl RevokedTokens {
-    /// Returns the root of each revoked tree that is not waiting in the retry queue, with its
-    /// cleanup cursor, starting after the one that was processed last.
+    /// Returns the root of each revoked tree that is neither resting nor waiting in the retry queue, with
+    /// its cleanup cursor, starting after the one that was processed last.
     fn pending_trees<'a>(
         &'a self,
         revocations: &'a Revocations,
         retry_queue: &'a RetryQueue,
+        bulk: &'a BulkCleanups,
     ) -> impl Iterator<Item = (TokenHash, TreeCursor)> + 'a {
         let mut last = self.last_root;
         let roots = (0..revocations.tombstones_len()).map_while(move |_| {
@@ -42,18 +44,41 @@ impl RevokedTokens {
         });
         roots
             .filter(|root| !retry_queue.contains_row(|| key_of::<Tombstones>(root)))
-            .map(|root| (root, self.cursors.get(&root).cloned().unwrap_or_default()))
+            .filter_map(|root| match self.cursors.get(&root) {
+                None => Some((root, TreeCursor::default())),
+                Some(progress)
+                    if !progress.is_expiry
+                        && bulk.must_wait(revocations.tombstone(&root)?, progress.steps) =>
+                {
+                    None
+                }
+                Some(progress) => Some((root, progress.cursor.clone())),
+            })
     }
 
-    fn record_progress(&mut self, trees: Vec<(TokenHash, TreeProgress)>) {
-        for (root, progress) in trees {
-            match progress {
-                TreeProgress::More(cursor) => self.cursors.insert(root, cursor),
-                TreeProgress::Done => self.cursors.remove(&root),
-            };
-            self.last_root = Some(root);
+    /// Records a step of the tree that was revoked at `revision`.
+    fn record_progress(
+        &mut self,
+        (root, progress): (TokenHash, TreeProgress),
+        revision: u64,
+        bulk: &mut BulkCleanups,
+    ) {
+        if let TreeProgress::More(cursor) = progress {
+            bulk.advance(self.cursors.entry(root).or_default(), cursor, revision);
+        } else {
+            self.cursors.remove(&root);
         }
+        self.last_root = Some(root);
     }
+}
+
+/// Returns whether a tree's root token has expired. The step that deletes it reports a read error.
+fn has_expired(context: Context<'_>, root: &TokenHash) -> bool {
+    let token = context.view.peek_row::<Tokens>(root).ok().flatten();
+
+    token
+        .and_then(|token| token.value.expiry.at())
+        .is_some_and(|expiry| expiry <= context.now)
 }
 
 impl Job for RevokedTokens {
@@ -63,19 +88,36 @@ impl Job for RevokedTokens {
         shared: &Shared,
         rows: usize,
     ) -> Result<Option<Step<'_>>, Error> {
-        let trees = self.pending_trees(context.revocations, &shared.retry_queue);
+        let trees = self.pending_trees(context.revocations, &shared.retry_queue, &shared.bulk);
         let plan = token::clean_up_some(context, trees, rows)?;
         if plan.response.is_empty() {
             return Ok(None);
         }
-        Ok(Some(Step::new(plan.txn, move |_| {
-            self.record_progress(plan.response);
+
+        for (root, _) in &plan.response {
+            if let Some(progress) = self.cursors.get_mut(root)
+                && !progress.is_expiry
+            {
+                progress.is_expiry = has_expired(context, root);
+            }
+        }
+
+        let revisions: Vec<_> = plan
+            .response
+            .iter()
+            .map(|(root, _)| context.revocations.tombstone(root).unwrap_or_default())
+            .collect();
+
+        Ok(Some(Step::new(plan.txn, move |shared| {
+            for (tree, revision) in plan.response.into_iter().zip(revisions) {
+                self.record_progress(tree, revision, &mut shared.bulk);
+            }
         })))
     }
 
     fn first_row(&self, context: Context<'_>, shared: &Shared) -> Result<Option<FirstRow>, Error> {
         let first = self
-            .pending_trees(context.revocations, &shared.retry_queue)
+            .pending_trees(context.revocations, &shared.retry_queue, &shared.bulk)
             .next();
         Ok(first.map(|(root, _)| key_of::<Tombstones>(&root).into()))
     }
@@ -94,7 +136,7 @@ mod tests {
         revocations: &Revocations,
         retry_queue: &RetryQueue,
     ) -> Vec<TokenHash> {
-        job.pending_trees(revocations, retry_queue)
+        job.pending_trees(revocations, retry_queue, &BulkCleanups::default())
             .map(|(root, _)| root)
             .collect()
     }
@@ -103,7 +145,7 @@ mod tests {
     fn token_trees_are_cleaned_round_robin_and_keep_their_cursors() {
         let (mut job, mut revocations) = (RevokedTokens::default(), Revocations::default());
         let retry_queue = RetryQueue::default();
-        assert_eq!(job.pending_trees(&revocations, &retry_queue).count(), 0);
+        assert_eq!(order(&job, &revocations, &retry_queue), []);
         for n in 1..=4 {
             revocations.put(&key_of::<Tombstones>(&hash(n)), 1);
         }
@@ -113,13 +155,15 @@ mod tests {
         );
         // The step covered only two of the trees.
         let more = |n| (hash(n), TreeProgress::More(TreeCursor::default()));
-        job.record_progress(vec![more(1), more(2)]);
+        let mut bulk = BulkCleanups::default();
+        job.record_progress(more(1), 1, &mut bulk);
+        job.record_progress(more(2), 1, &mut bulk);
         assert_eq!(
             order(&job, &revocations, &retry_queue),
             [3, 4, 1, 2].map(hash)
         );
         assert_eq!(job.cursors.len(), 2);
-        job.record_progress(vec![(hash(1), TreeProgress::Done)]);
+        job.record_progress((hash(1), TreeProgress::Done), 1, &mut bulk);
         assert_eq!(job.cursors.len(), 1);
     }
 
@@ -135,6 +179,6 @@ mod tests {
         assert_eq!(order(&job, &revocations, &retry_queue), [hash(2), hash(3)]);
         retry_queue.defer(JOB.name, Some(key(2)), None);
         retry_queue.defer(JOB.name, Some(key(3)), None);
-        assert_eq!(job.pending_trees(&revocations, &retry_queue).count(), 0);
+        assert_eq!(order(&job, &revocations, &retry_queue), []);
     }
 }

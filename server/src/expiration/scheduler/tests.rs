@@ -57,6 +57,7 @@ fn hold_stops_only_time_based_jobs() {
             "RevokedTokens",
             "RevokedPrefixes",
             "CleanupQueue",
+            "RevokedCredentials",
             "MarkerSweep",
             "Events",
             "Quotas",

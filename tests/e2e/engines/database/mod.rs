@@ -3,6 +3,8 @@
 
 mod admin;
 mod backlog;
+mod bulk_cleanup;
+mod concurrent;
 mod fixture;
 mod hosts;
 mod interrupted;
