@@ -61,6 +61,12 @@ pub const FORWARD_REOPEN_MS: u64 = 500;
 pub const WAITING_CALLS_MAX: usize = INFLIGHT_REQUESTS_MAX / 2;
 /// Maximum total message size of the waiting requests.
 pub const WAITING_BYTES_MAX: usize = 32 << 20;
+/// The part of that size that keep-alive messages may take. They hold no request slot, so
+/// [`WAITING_CALLS_MAX`] does not apply to them.
+pub const WAITING_STREAM_BYTES_MAX: usize = WAITING_BYTES_MAX / 4 * 3;
+/// Added to a waiting keep-alive message's size for each of its concurrent calls, which bounds the
+/// number of small messages.
+pub const WAITING_STREAM_CALL_BYTES: usize = 4 << 10;
 
 /// Maximum number of draft policies that a node checks at the same time. Each is compiled without
 /// the cache.
@@ -120,6 +126,16 @@ pub const WEBSOCKET_CLOSE_MS_MAX: u64 = 2_000;
 pub const KV_DELETIONS_RESCAN_MS: u64 = 10_000;
 /// Maximum number of events cached for all watches on a node, so that each is decrypted once.
 pub const WATCH_EVENTS_SHARED_MAX: usize = 32_768;
+/// A transaction with more events than this is cached only if it concerns an open watch.
+pub const UNWATCHED_ROW_EVENTS_MAX: usize = 64;
+/// Maximum size of a node's index of past events by topic. It fits about a million renewals.
+pub const WATCH_HISTORY_BYTES_MAX: usize = 32 << 20;
+/// How long a segment of that index is cached. Clients that lose a node resume within seconds.
+pub const WATCH_HISTORY_MS_MAX: u64 = 60_000;
+/// Number of segments that a watch searches before it yields.
+pub const WATCH_SEGMENTS_PER_STEP: usize = 64;
+/// A watch that is at most this many revisions behind reads them without indexing them.
+pub const WATCH_UNINDEXED_REVISIONS_MAX: u64 = 16;
 
 /// Maximum number of snapshots that a node streams concurrently. Each pins old versions of the
 /// state.

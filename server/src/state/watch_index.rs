@@ -2,6 +2,8 @@
 //! streams whose authorization depends on a changed row. It also wakes a stream when its
 //! authorization expires. The cost of an entry does not depend on the number of unaffected streams.
 
+mod event_table;
+mod history;
 mod recent_events;
 
 use std::{
@@ -15,14 +17,18 @@ use bytes::Bytes;
 use tenure_core::{
     barrier::Barrier,
     event::EventTopic,
-    state::{Event, Events, SecretEvent, SecretEvents, TAG, Table, ViewReadSet},
+    state::{Events, SecretEvents, TAG, Table, ViewReadSet},
     types::{MountId, UnixMillis},
 };
 use tenure_raft::state::Change;
 use tokio::sync::Notify;
 
-use self::recent_events::RecentEvents;
-pub use self::recent_events::{EventPage, RevisionEvents};
+pub use self::{
+    event_table::EventTable,
+    history::{RevisionRange, Segment},
+    recent_events::{EventPage, RevisionEvents},
+};
+use self::{history::History, recent_events::RecentEvents};
 use crate::limits::{STREAM_RECHECK_MS_MAX, STREAM_RECHECK_MS_MIN};
 
 /// A class of events that a watch follows.
@@ -46,7 +52,8 @@ pub enum Topic<'a> {
 /// A reason to wake a stream. The index stores only a keyed hash of it. A collision causes nothing
 /// but a needless wakeup.
 #[derive(Hash)]
-enum Trigger<'a> {
+pub enum Trigger<'a> {
+    /// An event with this topic.
     Topic(Topic<'a>),
     /// Every watch has this trigger for the table that holds its events.
     EventTable(u8),
@@ -67,7 +74,11 @@ pub struct Wakeup {
 
 /// A node's open watches and keep-alive streams.
 #[derive(Default)]
-pub struct WatchIndex(Mutex<Index>);
+pub struct WatchIndex {
+    index: Mutex<Index>,
+    /// Held while a watch indexes past events.
+    indexing: tokio::sync::Mutex<()>,
+}
 
 #[derive(Default)]
 struct Index {
@@ -83,6 +94,31 @@ struct Index {
     timers: BTreeSet<(u64, u64)>,
     /// The newest lease events, while a watch follows any.
     recent: Option<RecentEvents>,
+    history: History,
+    /// The tables that any authorization has read. Most changed rows are in other tables, and need
+    /// not be hashed.
+    row_tables: TableSet,
+}
+
+/// A set of tables, each identified by the storage key of any of its rows.
+#[derive(Default)]
+struct TableSet([u64; 4]);
+
+impl TableSet {
+    fn insert(&mut self, key: &[u8]) {
+        let (word, bit) = Self::position(key);
+        self.0[word] |= bit;
+    }
+
+    fn contains(&self, key: &[u8]) -> bool {
+        let (word, bit) = Self::position(key);
+        self.0[word] & bit != 0
+    }
+
+    fn position(key: &[u8]) -> (usize, u64) {
+        let table = key.get(1).copied().unwrap_or_default();
+        (usize::from(table / 64), 1 << (table % 64))
+    }
 }
 
 #[derive(Default)]
@@ -131,6 +167,7 @@ impl WatchIndex {
         Subscription {
             index: Arc::clone(self),
             id,
+            subscribed_at: index.revision,
             notify,
             topics,
             rows: Box::default(),
@@ -150,6 +187,8 @@ impl WatchIndex {
     pub fn advance_time(&self, now_ms: u64) {
         let mut index = self.lock();
         index.now_ms = now_ms;
+        index.history.evict(now_ms);
+
         while let Some(&(at_ms, id)) = index.timers.first()
             && at_ms <= now_ms
         {
@@ -192,6 +231,7 @@ impl WatchIndex {
         let mut index = self.lock();
         index.revision = revision;
         index.forget_events(revision);
+        index.history = History::default();
         for stream in index.streams.values_mut() {
             stream.add_events(0, revision);
             stream.request_recheck();
@@ -199,7 +239,7 @@ impl WatchIndex {
     }
 
     fn lock(&self) -> MutexGuard<'_, Index> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -249,11 +289,14 @@ impl Index {
         }
         let read = barrier.and_then(|barrier| {
             if table == Events::ID {
-                self.leases_emitted(Events::open_row(barrier, key, value)?, revision);
-            } else {
-                for event in SecretEvents::open_row(barrier, key, value)? {
-                    self.secret_emitted(&event, revision);
+                let events = Events::open_row(barrier, key, value)?;
+                let has_watch = self.row_emitted::<Events>(&events, revision);
+                if let Some(recent) = &mut self.recent {
+                    recent.push(revision, events, has_watch);
                 }
+            } else {
+                let events = SecretEvents::open_row(barrier, key, value)?;
+                self.row_emitted::<SecretEvents>(&events, revision);
             }
             Some(())
         });
@@ -271,41 +314,31 @@ impl Index {
         }
     }
 
-    fn leases_emitted(&mut self, events: Vec<Event>, revision: u64) {
-        for event in &events {
-            event.for_each_topic(|one| self.emitted(Trigger::Topic(Topic::Leases(one)), revision));
-        }
-        if let Some(recent) = &mut self.recent {
-            recent.push(revision, events);
-        }
+    /// Wakes the watches of a row's events, and returns whether there are any.
+    fn row_emitted<T: EventTable>(&mut self, events: &T::Value, revision: u64) -> bool {
+        let mut has_watch = false;
+        T::for_each_trigger(events, |trigger| {
+            has_watch |= self.emitted(trigger, revision)
+        });
+        has_watch
     }
 
-    fn secret_emitted(&mut self, event: &SecretEvent, revision: u64) {
-        let SecretEvent::Changed(change) = event else {
-            return self.emitted(Trigger::EventTable(SecretEvents::ID), revision);
-        };
-        self.emitted(Trigger::Topic(Topic::AnySecret), revision);
-        let name = change.name.as_str();
-        let directories = name.match_indices('/').map(|(end, _)| (&name[..end], true));
-        for (name, is_prefix) in directories.chain([("", true), (name, false)]) {
-            let topic = Topic::Secrets {
-                mount: change.mount,
-                name,
-                is_prefix,
-            };
-            self.emitted(Trigger::Topic(topic), revision);
-        }
-    }
-
-    fn emitted(&mut self, trigger: Trigger<'_>, revision: u64) {
+    fn emitted(&mut self, trigger: Trigger<'_>, revision: u64) -> bool {
+        let mut has_watch = false;
         for id in subscribers(&self.triggers, self.hasher.hash_one(trigger)) {
             if let Some(stream) = self.streams.get_mut(&id) {
                 stream.add_events(revision, revision);
+                has_watch = true;
             }
         }
+        has_watch
     }
 
     fn row_changed(&mut self, key: &[u8], revision: u64) {
+        if !self.row_tables.contains(key) {
+            return;
+        }
+
         let row = self.hasher.hash_one(Trigger::Row(key));
         let ids: Vec<u64> = subscribers(&self.triggers, row).collect();
         for id in ids {
@@ -340,6 +373,8 @@ impl Index {
 pub struct Subscription {
     index: Arc<WatchIndex>,
     id: u64,
+    /// The last revision that was applied before the stream was added.
+    subscribed_at: u64,
     notify: Arc<Notify>,
     /// The hashes of the stream's triggers.
     topics: Box<[u64]>,
@@ -382,6 +417,9 @@ impl Subscription {
                 .triggers
                 .extend(rows.iter().map(|row| (*row, self.id)));
             self.rows = rows;
+            for key in &reads.keys {
+                index.row_tables.insert(key);
+            }
         }
 
         let applied_revision = index.revision;

@@ -1,6 +1,6 @@
 //! A watch's position in the event log.
 
-use crate::state::Wakeup;
+use crate::state::{RevisionRange, Wakeup};
 
 /// Tracks which revisions a watch has delivered, and which it still has to read.
 pub(super) struct Cursor {
@@ -8,6 +8,9 @@ pub(super) struct Cursor {
     pub(super) delivered_to: u64,
     /// The revision up to which the watch must read: the last one that may have an event for it.
     pub(super) read_to: u64,
+    /// Whether the backlog began with revisions that were not matched against the watch's topics
+    /// when they were applied: those before it opened, or in an installed snapshot.
+    pub(super) is_catching_up: bool,
 }
 
 impl Cursor {
@@ -15,11 +18,16 @@ impl Cursor {
         Self {
             delivered_to: revision,
             read_to: revision,
+            is_catching_up: false,
         }
     }
 
     pub(super) fn has_backlog(&self) -> bool {
         self.delivered_to < self.read_to
+    }
+
+    pub(super) fn backlog(&self) -> RevisionRange {
+        (self.delivered_to, self.read_to)
     }
 
     /// Skips the revisions that are known to have no events for the watch.
@@ -28,9 +36,11 @@ impl Cursor {
             let first = wakeup.events.as_ref().map(|events| *events.start());
             let quiet_to = first.map_or(wakeup.revision, |first| first.saturating_sub(1));
             self.delivered_to = self.delivered_to.max(quiet_to);
+            self.is_catching_up = false;
         }
         if let Some(events) = &wakeup.events {
             self.read_to = self.read_to.max(*events.end());
+            self.is_catching_up |= *events.start() == 0;
         }
     }
 }

@@ -2,8 +2,9 @@
 //! call. After that, it continues only while this node's state shows that its token is still valid
 //! and authorized, which the pipeline checks. An idle stream does not poll: the [`WatchIndex`] wakes
 //! it when the result of that check may have changed. The streams' memory is bounded, and is
-//! released when the last one closes.
+//! released within a minute after the last one closes.
 
+mod catch_up;
 mod cursor;
 mod events;
 mod keep_alive;

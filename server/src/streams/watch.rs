@@ -11,7 +11,7 @@ use futures_util::stream::BoxStream;
 use prost::Message;
 use tenure_core::{
     event::{TokenNotice, WatchFilter, WatchLeases, WatchedTokens},
-    state::Event,
+    state::{Event, Events},
     token::{Action, authorize},
     types::{TokenId, UnixMillis},
 };
@@ -21,7 +21,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Request, Status};
 use zeroize::Zeroizing;
 
-use super::{StreamSender, Streams, cursor::Cursor, slots::StreamOwner, wait_until_readable};
+use super::{
+    StreamSender, Streams, catch_up::next_ranges, cursor::Cursor, slots::StreamOwner,
+    wait_until_readable,
+};
 use crate::{
     error::Error,
     limits::{
@@ -297,40 +300,51 @@ impl WatchTask {
     /// and moves the cursor past them.
     async fn read_events(&mut self) -> Result<Vec<v1::LeaseEvent>, Error> {
         let watch = &self.watch;
-        let range = (self.cursor.delivered_to, self.cursor.read_to);
-        let parameters = CallParameters::for_stream(&watch.request);
+        let state = &watch.pipeline.state;
+        let ranges = next_ranges::<Events>(state, &self.subscription, &mut self.cursor).await;
+        let Some(&(_, last)) = ranges.last() else {
+            return Ok(Vec::new());
+        };
 
+        let parameters = CallParameters::for_stream(&watch.request);
         let read = |scope: &Scope<'_>, is_confirmed| {
             watch.authorize(scope)?;
             if let Some(named_tokens) = &mut self.named_tokens {
                 named_tokens.begin(is_confirmed);
             }
 
-            let (revisions, to) = match self.subscription.lease_events(scope.context.view, range)? {
-                EventPage::Events(revisions, to) => (revisions, to),
-                EventPage::Compacted { oldest } => return Err(Error::compacted(oldest)),
-            };
-
             let mut visible = Vec::new();
             let mut bytes = 0;
-            for RevisionEvents { revision, events } in revisions {
-                for event in events.iter() {
-                    let is_visible = match &mut self.named_tokens {
-                        Some(named_tokens) => named_tokens.matches(scope.context, event)?,
-                        None => watch.event_filter.matches(scope.context, event)?,
+            for &range in &ranges {
+                let (revisions, to) =
+                    match self.subscription.lease_events(scope.context.view, range)? {
+                        EventPage::Events(revisions, to) => (revisions, to),
+                        EventPage::Compacted { oldest } => return Err(Error::compacted(oldest)),
                     };
-                    if is_visible {
-                        let event = watch.to_proto(scope, event, revision)?;
-                        bytes += event.encoded_len();
-                        visible.push(event);
+
+                for RevisionEvents { revision, events } in revisions {
+                    for event in events.iter() {
+                        let is_visible = match &mut self.named_tokens {
+                            Some(named_tokens) => named_tokens.matches(scope.context, event)?,
+                            None => watch.event_filter.matches(scope.context, event)?,
+                        };
+                        if is_visible {
+                            let event = watch.to_proto(scope, event, revision)?;
+                            bytes += event.encoded_len();
+                            visible.push(event);
+                        }
+                    }
+                    if bytes >= tenure_platform::limit!(WATCH_MESSAGE_BYTES) {
+                        return Ok((visible, revision));
                     }
                 }
-                if bytes >= tenure_platform::limit!(WATCH_MESSAGE_BYTES) {
-                    return Ok((visible, revision));
+
+                if to < range.1 {
+                    return Ok((visible, to));
                 }
             }
 
-            Ok((visible, to))
+            Ok((visible, last))
         };
 
         let (events, to) = watch

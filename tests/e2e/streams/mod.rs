@@ -1,6 +1,7 @@
 //! `Watch` and `KeepAlive` on real nodes. No event is lost or duplicated when a node dies, and no
 //! stream outlives its token.
 
+mod catch_up;
 mod closing;
 pub mod commands;
 mod idle;

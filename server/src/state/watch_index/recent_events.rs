@@ -6,13 +6,13 @@ use std::{collections::VecDeque, sync::Arc};
 
 use tenure_core::{
     event,
-    state::{Event, ReadError, View},
+    state::{Event, Events, ReadError, View},
     types::limits::EVENT_ROWS_READ_MAX,
 };
 use tenure_platform::limit;
 
-use super::Subscription;
-use crate::limits::WATCH_EVENTS_SHARED_MAX;
+use super::{EventTable, Subscription};
+use crate::limits::{UNWATCHED_ROW_EVENTS_MAX, WATCH_EVENTS_SHARED_MAX};
 
 /// The events of one transaction, in order.
 #[derive(Clone)]
@@ -34,9 +34,12 @@ pub enum EventPage {
     },
 }
 
-/// All events after a revision, up to the last applied one.
+/// All events after a revision, up to the last applied one, except for large rows that concerned no
+/// open watch. A mass cleanup would otherwise fill the cache with them.
 pub(super) struct RecentEvents {
     from: u64,
+    /// The revision of the last row that was left out.
+    omitted: u64,
     revisions: VecDeque<RevisionEvents>,
     count: usize,
 }
@@ -45,12 +48,18 @@ impl RecentEvents {
     pub(super) fn after(revision: u64) -> Self {
         Self {
             from: revision,
+            omitted: 0,
             revisions: VecDeque::new(),
             count: 0,
         }
     }
 
-    pub(super) fn push(&mut self, revision: u64, events: Vec<Event>) {
+    pub(super) fn push(&mut self, revision: u64, events: Vec<Event>, has_watch: bool) {
+        if !has_watch && events.len() > limit!(UNWATCHED_ROW_EVENTS_MAX) {
+            self.omitted = revision;
+            return;
+        }
+
         self.count += events.len();
         let events = events.into();
         self.revisions
@@ -109,23 +118,19 @@ impl Subscription {
             return Ok(EventPage::Compacted { oldest: floor + 1 });
         }
 
-        match &self.index.lock().recent {
-            Some(recent) if after >= recent.from => return Ok(recent.page((after, last))),
-            Some(recent) => last = last.min(recent.from),
-            None => {}
+        if let Some(recent) = &self.index.lock().recent {
+            // Only a row that was left out before this watch opened can concern it.
+            let from = recent.from.max(recent.omitted.min(self.subscribed_at));
+            if after >= from {
+                return Ok(recent.page((after, last)));
+            }
+            last = last.min(from);
         }
 
-        let rows = event::page_between(view, (after, last), limit!(EVENT_ROWS_READ_MAX))?;
-        // A page can be short because its rows are large.
-        if let Some(&(newest, _)) = rows.last()
-            && !event::page_between(view, (newest, last), 1)?.is_empty()
-        {
-            last = newest;
-        }
-
-        let rows = rows.into_iter().map(|(revision, events)| RevisionEvents {
-            revision,
-            events: events.into(),
+        let (rows, last) = Events::page(view, (after, last))?;
+        let rows = rows.into_iter().map(|row| RevisionEvents {
+            revision: row.key,
+            events: row.value.into(),
         });
         let rows: Vec<_> = rows.collect();
         if let Some(recent) = &mut self.index.lock().recent {
@@ -258,6 +263,22 @@ mod tests {
         node.emit("a", 3, WATCH_EVENTS_SHARED_MAX / 2);
         assert_eq!(node.read(&watch, 0, 3), rows("a", 0, 3));
         assert_eq!(node.cached_after(), Some(1));
+    }
+
+    #[test]
+    fn large_unwatched_rows_are_not_cached_but_reach_later_watches() {
+        let mut node = Node::new();
+        let _other = node.index.subscribe([Topic::Leases(EventTopic::AnyToken)]);
+        node.emit("a", 1, 1);
+        node.emit("a", 2, UNWATCHED_ROW_EVENTS_MAX + 1);
+        node.emit("a", 1, 1);
+        assert_eq!(node.index.lock().recent.as_ref().unwrap().count, 2);
+
+        let watch = node.watch();
+        node.emit("a", 1, UNWATCHED_ROW_EVENTS_MAX + 1);
+        for after in 0..5 {
+            assert_eq!(node.read(&watch, after, 5), rows("a", after, 5));
+        }
     }
 
     /// A restored state has a different history, even at revisions that the cache holds. A watch

@@ -2,7 +2,7 @@
 
 use tenure_core::{
     barrier::{Keyring, TokenHash},
-    state::{Event, EventKind, EventSubject, Op, SecretChange, SecretOperation, Txn},
+    state::{Event, EventKind, EventSubject, Op, SecretChange, SecretEvent, SecretOperation, Txn},
     testing::TestRandom,
     types::{LeaseId, Path},
 };
@@ -22,7 +22,7 @@ fn subscribe(index: &Arc<WatchIndex>, topic: Option<Topic<'_>>) -> Subscription 
 }
 
 fn row(byte: u8) -> Bytes {
-    Bytes::from(vec![TAG, 0, byte])
+    Bytes::from(vec![TAG, byte / 2 * 200, byte])
 }
 
 fn delete_row(index: &WatchIndex, byte: u8, revision: u64) {
@@ -74,8 +74,9 @@ fn a_change_wakes_only_the_watches_of_its_secret_and_directories() {
         latest_version: 0,
         at: UnixMillis::default(),
     });
+    let events = vec![event];
     for revision in [5, 7] {
-        index.lock().secret_emitted(&event, revision);
+        index.lock().row_emitted::<SecretEvents>(&events, revision);
     }
     for (watch, wakes) in &watches {
         assert_eq!(watch.take().events, wakes.then_some(5..=7));

@@ -6,7 +6,7 @@ use std::{collections::VecDeque, time::Duration};
 use tenure_backends::{Page, WatchEvent, WatchTarget};
 use tenure_core::{
     event,
-    state::{SecretEvent, View},
+    state::{SecretEvent, SecretEvents, View},
     types::{MountId, limits::EVENT_ROWS_READ_MAX},
 };
 use tenure_proto::v1;
@@ -20,8 +20,11 @@ use crate::{
     operations::kv_watch_request,
     pipeline::{Context, Pipeline, Scope},
     random::SystemRandom,
-    state::{Pinned, Subscription},
-    streams::{StreamSender, Streams, cursor::Cursor, pin_confirmed, wait_until_readable},
+    state::{EventTable, Pinned, RevisionRange, Subscription},
+    streams::{
+        StreamSender, Streams, catch_up::next_ranges, cursor::Cursor, pin_confirmed,
+        wait_until_readable,
+    },
 };
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(WATCH_PROGRESS_MS);
@@ -73,10 +76,20 @@ impl WatchTask<'_> {
             let has_backlog = cursor.has_backlog();
             if has_backlog || wakeup.must_recheck {
                 wait_until_readable(self.pipeline, wakeup.revision).await?;
-                if !has_backlog {
+                let state = &self.pipeline.state;
+                let ranges = Box::pin(next_ranges::<SecretEvents>(
+                    state,
+                    &subscription,
+                    &mut cursor,
+                ))
+                .await;
+
+                if !ranges.is_empty() {
+                    if Box::pin(self.send_changes(&mut subscription, &mut cursor, &ranges)).await? {
+                        progress_at = Instant::now() + PROGRESS_INTERVAL;
+                    }
+                } else if wakeup.must_recheck {
                     Box::pin(self.recheck(&mut subscription)).await?;
-                } else if Box::pin(self.send_changes(&mut subscription, &mut cursor)).await? {
-                    progress_at = Instant::now() + PROGRESS_INTERVAL;
                 }
             }
 
@@ -178,12 +191,12 @@ impl WatchTask<'_> {
         &self,
         subscription: &mut Subscription,
         cursor: &mut Cursor,
+        ranges: &[RevisionRange],
     ) -> Result<bool, Status> {
         self.sender.wait_for_capacity().await?;
         let state = pin_confirmed(self.pipeline).await?;
-        let range = (cursor.delivered_to, cursor.read_to);
         let (batch, revision) = self.with_target(&state, subscription, |scope, target| {
-            self.read_changes(scope, target, range)
+            self.read_changes(scope, target, ranges)
         })?;
         drop(state);
         let events = batch.audit(self.pipeline).await?;
@@ -195,34 +208,41 @@ impl WatchTask<'_> {
         Ok(has_events)
     }
 
-    /// Returns a message's worth of the changes after revision `after` and up to `last`, and the
-    /// revision up to which it is complete.
+    /// Returns a message's worth of the changes in these ranges, and the revision up to which it is
+    /// complete.
     fn read_changes(
         &self,
         scope: &Scope<'_>,
         target: &WatchTarget,
-        (after, last): (u64, u64),
+        ranges: &[RevisionRange],
     ) -> Result<(Batch, u64), Error> {
         let view = scope.context.view;
         let floor = event::floor(view)?;
-        if after < floor {
+        if ranges.iter().any(|&(after, _)| after < floor) {
             return Err(compacted(floor + 1));
         }
 
         let mut batch = Batch::default();
-        let mut complete_to = last;
-        for (revision, events) in event::secret_page(view, (after, last), EVENT_ROWS_READ_MAX)? {
-            for event in &events {
-                if target.is_interrupted_by(event) {
-                    return Err(compacted(revision + 1));
+        let mut complete_to = 0;
+        for &range in ranges {
+            let (rows, to) = SecretEvents::page(view, range)?;
+            for row in rows {
+                let revision = row.key;
+                for event in &row.value {
+                    if target.is_interrupted_by(event) {
+                        return Err(compacted(revision + 1));
+                    }
+                    if let SecretEvent::Changed(change) = event {
+                        batch.add(self, scope, target, &target.events(change, revision))?;
+                    }
                 }
-                if let SecretEvent::Changed(change) = event {
-                    batch.add(self, scope, target, &target.events(change, revision))?;
+                if batch.is_full() {
+                    return Ok((batch, revision));
                 }
             }
 
-            complete_to = revision;
-            if batch.is_full() {
+            complete_to = to;
+            if to < range.1 {
                 break;
             }
         }

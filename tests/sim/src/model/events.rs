@@ -109,6 +109,12 @@ impl Events {
             .all(|log| log.is_compacted || log.events.iter().any(is_match))
     }
 
+    /// Returns the events of a lease that the first watcher has received.
+    pub fn for_lease(&self, path: &str) -> Vec<Event> {
+        let events = self.logs.values().take(1).flat_map(|log| &log.events);
+        events.filter(|event| event.path == path).cloned().collect()
+    }
+
     /// Checks the logs, which must include every acknowledged write.
     pub fn check(&self) -> Result<(), Violation> {
         let complete = self.logs.values().map(|log| log.revision).min();

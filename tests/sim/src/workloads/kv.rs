@@ -1,6 +1,6 @@
 //! Reads, writes and check-and-set on a few secrets, and a watch that must see every version.
 
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 use futures_util::future::join_all;
 use tenure_proto::v1;
@@ -52,12 +52,45 @@ pub async fn start(load: &'static Load) {
         start_revision: Some(start),
         ..Default::default()
     };
-    let follow = load.follow(load.revision().await, request, |message| {
+    let revision = load.revision().await;
+    let follow = load.follow(revision, request, |message| {
         (message.events.iter()).for_each(|event| record_event(load, event));
         message.revision
     });
     spawn_local(async { load.is_watch_compacted.set(follow.await) });
+    spawn_local(follow_one_secret(load, revision, KEYS[0]));
     load.every(Workload::Secrets, 0..=600, write_and_read);
+}
+
+/// Checks that a watch misses no version when it skips the events of other secrets.
+async fn follow_one_secret(load: &Load, revision: u64, key: &str) {
+    let last = Cell::new(0);
+    let follow = load.follow(
+        revision,
+        |start| v1::KvServiceWatchRequest {
+            mount: "secret".to_owned(),
+            path: key.to_owned(),
+            start_revision: Some(start),
+            ..Default::default()
+        },
+        |message| {
+            for event in &message.events {
+                if event.operation() == v1::KvOperation::Write {
+                    check_next_version(key, last.replace(event.version), event.version);
+                }
+            }
+            message.revision
+        },
+    );
+    follow.await;
+}
+
+fn check_next_version(key: &str, last: u64, version: u64) {
+    if version != last + 1 {
+        world().fail(format_args!(
+            "a watch of {key} got version {version} after {last}"
+        ));
+    }
 }
 
 /// Makes a burst of calls, so that they contend for a secret.
@@ -130,12 +163,7 @@ fn record_event(load: &Load, event: &v1::KvEvent) {
         return;
     }
     let last = (load.watched_versions.borrow_mut()).insert(key.clone(), version);
-    let last = last.unwrap_or(0);
-    if version != last + 1 {
-        world().fail(format_args!(
-            "a watch of {key} got version {version} after {last}"
-        ));
-    }
+    check_next_version(key, last.unwrap_or(0), version);
     let value = (event.data.as_ref()).map(|data| parse_value(&String::from_utf8_lossy(data)));
     (model().sequences).saw(key, Span::until(world().now()), version, value);
 }

@@ -1,5 +1,7 @@
 //! Leases that are granted, renewed and revoked, and the watchers that follow all leases.
 
+use std::cell::RefCell;
+
 use futures_util::future::join_all;
 use tenure_proto::v1::{self, LeaseEventKind, lease_event::Subject};
 use tokio::task::spawn_local;
@@ -15,6 +17,8 @@ use crate::{
 };
 
 const WATCHERS: usize = 2;
+/// The number of leases whose events are watched again at the end of a run.
+const REPLAYS: usize = 6;
 
 pub fn start(load: &'static Load) {
     load.every(Workload::Leases, 300..=1_500, use_leases);
@@ -101,6 +105,49 @@ pub async fn wait_for_watchers(load: &Load, leases: &[Lease]) {
         if model().lifetimes.is_known_invalid(lease.subject) {
             wait_for_event(&lease.path, EventKind::Removed).await;
         }
+    }
+
+    let step = leases.len().div_ceil(REPLAYS).max(1);
+    let replayed = leases.iter().step_by(step);
+    join_all(replayed.map(|lease| replay(load, &lease.path))).await;
+}
+
+/// Watches one lease from the first revision. That watch skips most rows, and must still get the
+/// same events as a watch of all leases.
+async fn replay(load: &Load, path: &str) {
+    let expected = model().events.for_lease(path);
+    let expected: Vec<u64> = expected.iter().map(|event| event.revision).collect();
+    let received = RefCell::new(Vec::new());
+
+    let follow = load.follow(
+        0,
+        |start| v1::WatchRequest {
+            prefix: path.to_owned(),
+            start_revision: Some(start),
+            ..Default::default()
+        },
+        |message| {
+            let events = message.events.iter();
+            let events = events.filter(|event| matches!(event.subject, Some(Subject::LeaseId(_))));
+            received
+                .borrow_mut()
+                .extend(events.map(|event| event.revision));
+            message.revision
+        },
+    );
+    let check = async {
+        expect_from_watch(
+            format_args!("the revisions {expected:?} of {path} again"),
+            || received.borrow().starts_with(&expected),
+        )
+        .await;
+    };
+
+    tokio::select! {
+        biased;
+        () = check => {}
+        // The events have been deleted.
+        _ = follow => {}
     }
 }
 
