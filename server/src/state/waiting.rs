@@ -1,17 +1,25 @@
 //! Lets requests wait while there is no active node. An election takes about a second and a
 //! leadership transfer less, so a request waits within its deadline instead of failing. Waiting is
 //! bounded by time, count and bytes. This module only waits; the caller retries.
+//!
+//! The count protects a listener's request slots. A message of an open stream holds none, so only
+//! time and bytes bound its wait.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use tenure_raft::node::Leadership;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::{Instant, sleep_until, timeout_at},
 };
+use tokio_util::sync::CancellationToken;
 
 use crate::limits::{
     ACTIVE_WAIT_MARGIN_MS_MAX, ACTIVE_WAIT_MS_MAX, WAITING_BYTES_MAX, WAITING_CALLS_MAX,
+    WAITING_STREAM_BYTES_MAX, WAITING_STREAM_CALL_BYTES,
 };
 
 /// The first polling interval. Most leadership transfers finish by the second poll.
@@ -19,11 +27,59 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// The maximum polling interval.
 const PAUSE_MAX: Duration = Duration::from_millis(160);
 
+type Permits = [OwnedSemaphorePermit; 2];
+
+tokio::task_local! {
+    /// The message that the current calls belong to. A call can wait wherever it pins the state,
+    /// and those places do not know the request.
+    static STREAM_MESSAGE: StreamMessage;
+}
+
+/// A message of an open stream. All of its calls wait under one reservation.
+pub(crate) struct StreamMessage {
+    bytes: usize,
+    closing: CancellationToken,
+    /// Requested when the first call has to wait.
+    permits: OnceLock<Option<Permits>>,
+}
+
+impl StreamMessage {
+    /// Describes a message of this size that makes up to `calls` concurrent calls. They stop waiting
+    /// when `closing` is cancelled.
+    pub(crate) fn new(bytes: usize, calls: usize, closing: CancellationToken) -> Self {
+        Self {
+            bytes: bytes + calls * WAITING_STREAM_CALL_BYTES,
+            closing,
+            permits: OnceLock::new(),
+        }
+    }
+
+    /// Runs the message's calls.
+    pub(crate) fn scope<F: Future>(self, calls: F) -> impl Future<Output = F::Output> {
+        STREAM_MESSAGE.scope(self, calls)
+    }
+
+    fn may_wait(&self, limiter: &WaitLimiter) -> bool {
+        if self.closing.is_cancelled() {
+            tenure_platform::reached("stream closed while its renewal waited");
+            return false;
+        }
+
+        let permits = self.permits.get_or_init(|| {
+            tenure_platform::reached("stream's renewal waits for an active node");
+            limiter.try_acquire_for_stream(self.bytes)
+        });
+        permits.is_some()
+    }
+}
+
 /// Limits the number and total size of a node's waiting requests.
 #[derive(Debug)]
 pub struct WaitLimiter {
     calls: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
+    /// The share of `bytes` that the messages of streams may take.
+    stream_bytes: Arc<Semaphore>,
 }
 
 impl Default for WaitLimiter {
@@ -31,6 +87,7 @@ impl Default for WaitLimiter {
         Self {
             calls: Arc::new(Semaphore::new(WAITING_CALLS_MAX)),
             bytes: Arc::new(Semaphore::new(WAITING_BYTES_MAX)),
+            stream_bytes: Arc::new(Semaphore::new(WAITING_STREAM_BYTES_MAX)),
         }
     }
 }
@@ -48,17 +105,27 @@ impl WaitLimiter {
             leadership,
             deadline,
             bytes,
-            started: None,
+            until: None,
+            permits: None,
             pause: PAUSE_MIN,
         }
     }
 
-    fn try_acquire(&self, bytes: usize) -> Option<[OwnedSemaphorePermit; 2]> {
-        let bytes = u32::try_from(bytes).ok()?;
-        let call = Arc::clone(&self.calls).try_acquire_owned().ok()?;
-        let bytes = Arc::clone(&self.bytes).try_acquire_many_owned(bytes).ok()?;
-        Some([call, bytes])
+    fn try_acquire(&self, bytes: usize) -> Option<Permits> {
+        Some([try_take(&self.calls, 1)?, try_take(&self.bytes, bytes)?])
     }
+
+    fn try_acquire_for_stream(&self, bytes: usize) -> Option<Permits> {
+        Some([
+            try_take(&self.stream_bytes, bytes)?,
+            try_take(&self.bytes, bytes)?,
+        ])
+    }
+}
+
+fn try_take(semaphore: &Arc<Semaphore>, count: usize) -> Option<OwnedSemaphorePermit> {
+    let count = u32::try_from(count).ok()?;
+    Arc::clone(semaphore).try_acquire_many_owned(count).ok()
 }
 
 /// One request's wait for an active node.
@@ -67,28 +134,23 @@ pub(crate) struct ActiveNodeWait<'a> {
     leadership: watch::Receiver<Leadership>,
     deadline: Instant,
     bytes: usize,
-    /// The end of the wait and its permits, once it has started.
-    started: Option<(Instant, [OwnedSemaphorePermit; 2])>,
+    /// The end of the wait, once it has started.
+    until: Option<Instant>,
+    permits: Option<Permits>,
     pause: Duration,
 }
 
 impl ActiveNodeWait<'_> {
     /// Waits until leadership changes or the polling interval passes, so that the caller can retry.
-    /// Returns false if the request has waited too long or too many are waiting.
+    /// Returns false if the request has waited too long, too many are waiting, or its stream is
+    /// closing.
     pub(crate) async fn wait(&mut self) -> bool {
-        let now = Instant::now();
-        let until = match &self.started {
-            Some((until, _)) => *until,
-            None => {
-                let Some(permits) = self.limiter.try_acquire(self.bytes) else {
-                    return false;
-                };
-                let until = end_of_wait(now, self.deadline);
-                self.started = Some((until, permits));
-                until
-            }
-        };
+        if !self.may_wait() {
+            return false;
+        }
 
+        let now = Instant::now();
+        let until = *self.until.get_or_insert(end_of_wait(now, self.deadline));
         let next = now + self.pause;
         if next >= until {
             sleep_until(until.min(next)).await;
@@ -103,6 +165,17 @@ impl ActiveNodeWait<'_> {
         }
         true
     }
+
+    fn may_wait(&mut self) -> bool {
+        if let Ok(may_wait) = STREAM_MESSAGE.try_with(|message| message.may_wait(self.limiter)) {
+            return may_wait;
+        }
+
+        if self.permits.is_none() {
+            self.permits = self.limiter.try_acquire(self.bytes);
+        }
+        self.permits.is_some()
+    }
 }
 
 /// Returns when to stop waiting. This is shortly before the deadline, so that the client receives
@@ -115,6 +188,8 @@ fn end_of_wait(now: Instant, deadline: Instant) -> Instant {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::future::join_all;
+
     use super::*;
 
     fn active_node_wait(
@@ -166,6 +241,76 @@ mod tests {
             "{:?}",
             started.elapsed()
         );
+    }
+
+    /// Returns whether a request of this size may start to wait.
+    async fn can_wait(waiting: &WaitLimiter, bytes: usize) -> bool {
+        active_node_wait(waiting, Duration::from_secs(9), bytes)
+            .wait()
+            .await
+    }
+
+    /// Returns how many of these concurrent messages may wait.
+    async fn waiting_messages(
+        waiting: &WaitLimiter,
+        count: usize,
+        bytes: usize,
+        calls: usize,
+    ) -> usize {
+        let messages =
+            (0..count).map(|_| StreamMessage::new(bytes, calls, CancellationToken::new()));
+        let waits = join_all(messages.map(|message| message.scope(can_wait(waiting, 0)))).await;
+        waits.into_iter().filter(|waited| *waited).count()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stream_messages_are_limited_only_by_bytes() {
+        let waiting = WaitLimiter::default();
+        let _requests: Vec<_> = std::iter::from_fn(|| waiting.try_acquire(0)).collect();
+
+        assert_eq!(waiting_messages(&waiting, 7_000, 0, 1).await, 6_144);
+        assert_eq!(waiting_messages(&waiting, 30, 0, 256).await, 24);
+        assert_eq!(waiting_messages(&waiting, 30, 1 << 20, 1).await, 23);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stream_messages_share_the_byte_limit_and_leave_room_for_requests() {
+        let waiting = WaitLimiter::default();
+        let rest = WAITING_BYTES_MAX - WAITING_STREAM_BYTES_MAX;
+
+        let messages = waiting.try_acquire_for_stream(WAITING_STREAM_BYTES_MAX);
+        assert!(can_wait(&waiting, rest).await);
+        assert!(!can_wait(&waiting, rest + 1).await);
+        drop(messages);
+
+        let _request = waiting.try_acquire(WAITING_BYTES_MAX);
+        assert_eq!(waiting_messages(&waiting, 1, 0, 1).await, 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_message_waits_until_the_time_limit_or_the_close() {
+        let waiting = WaitLimiter::default();
+        for (closes_ms, expected_ms) in [(1_000, 1_000), (60_000, ACTIVE_WAIT_MS_MAX)] {
+            let closing = CancellationToken::new();
+            let message = StreamMessage::new(0, 1, closing.clone());
+            let started = Instant::now();
+            tokio::spawn(async move {
+                sleep_until(started + Duration::from_millis(closes_ms)).await;
+                closing.cancel();
+            });
+
+            let mut active_node = active_node_wait(&waiting, Duration::from_secs(90), 0);
+            message
+                .scope(async { while active_node.wait().await {} })
+                .await;
+
+            let expected = Duration::from_millis(expected_ms);
+            let took = started.elapsed();
+            assert!(
+                (expected..=expected + PAUSE_MAX).contains(&took),
+                "{took:?}"
+            );
+        }
     }
 
     #[tokio::test(start_paused = true)]

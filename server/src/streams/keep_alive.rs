@@ -1,20 +1,22 @@
 //! The KeepAlive stream. Each message is a separate pipeline call, and they run in sequence.
-//! Between messages, the stream checks its token whenever the
+//! Meanwhile, the stream checks its token whenever the
 //! [`WatchIndex`](crate::state::WatchIndex) reports that it may have become invalid. A message can
 //! also carry other tokens, whose renewals are each authorized with that token instead of the
 //! stream's.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 mod named;
 
 use futures_util::{TryStreamExt, stream::BoxStream};
+use prost::Message;
 use tenure_edge::{
     listen::{Deadline, RequestId},
     telemetry::ShedReason,
 };
 use tenure_proto::v1;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use tonic::{Code, Extensions, Request, Status, metadata::MetadataMap};
 
 use super::{
@@ -25,8 +27,8 @@ use super::{
 use crate::{
     error::Error,
     limits::KEEP_ALIVE_MESSAGE_MS_MAX,
-    pipeline::{AnyCall, CallOptions, Context, Pipeline, Scope},
-    state::Subscription,
+    pipeline::{AnyCall, CallOptions, Context, Pipeline, Scope, forward::is_no_active_node},
+    state::{StreamMessage, Subscription},
 };
 
 /// The responses of a keep-alive stream.
@@ -94,34 +96,64 @@ struct KeepAliveTask {
 
 impl KeepAliveTask {
     /// Serves the stream until it fails or the client closes it.
-    // The steps are boxed, so that an idle stream does not reserve memory for them.
     async fn run(
+        &self,
+        inbound: Inbound,
+        sender: &StreamSender<v1::KeepAliveResponse>,
+        slot: &StreamSlot,
+    ) -> Result<(), Status> {
+        let closing = CancellationToken::new();
+        let mut serving = pin!(self.serve_messages(inbound, sender, slot, &closing));
+        let result = tokio::select! {
+            biased;
+            () = self.streams.stop.cancelled() => Err(Error::stopping()),
+            () = sender.messages.closed() => Ok(()),
+            result = self.monitor() => result,
+            result = &mut serving => return result,
+        };
+
+        // A message in progress stops waiting for an active node, but is not dropped: it must be
+        // audited, and only its own result says whether it was applied.
+        closing.cancel();
+        match serving.await {
+            Err(status) if !is_no_active_node(&status) => Err(status),
+            _ => Ok(result?),
+        }
+    }
+
+    /// Fails when the token becomes invalid, or this node can no longer serve the stream.
+    async fn monitor(&self) -> Result<(), Error> {
+        let mut subscription = self.streams.watch_index.subscribe([]);
+        loop {
+            subscription.woken().await;
+            self.streams.check_serving(&self.pipeline)?;
+            Box::pin(self.recheck(&mut subscription)).await?;
+        }
+    }
+
+    /// Responds to each message, until there are no more or `closing` is cancelled.
+    // The steps are boxed, so that an idle stream does not reserve memory for them.
+    async fn serve_messages(
         &self,
         mut inbound: Inbound,
         sender: &StreamSender<v1::KeepAliveResponse>,
         slot: &StreamSlot,
+        closing: &CancellationToken,
     ) -> Result<(), Status> {
-        let mut subscription = self.streams.watch_index.subscribe([]);
         loop {
             let message = tokio::select! {
                 biased;
-                () = self.streams.stop.cancelled() => return Err(Error::stopping().into()),
-                () = sender.messages.closed() => return Ok(()),
-                () = subscription.woken() => None,
-                message = inbound.try_next() => match message.map_err(with_reason)? {
-                    // The client has closed its side of the stream, or disconnected.
-                    None => return Ok(()),
-                    message => message,
-                },
+                () = closing.cancelled() => None,
+                message = inbound.try_next() => message.map_err(with_reason)?,
             };
-
-            self.streams.check_serving(&self.pipeline)?;
             let Some(message) = message else {
-                Box::pin(self.recheck(&mut subscription)).await?;
-                continue;
+                return Ok(());
             };
+            self.streams.check_serving(&self.pipeline)?;
 
-            let response = Box::pin(self.renew(message)).await?;
+            let calls = 1 + message.tokens.len();
+            let waiter = StreamMessage::new(Message::encoded_len(&message), calls, closing.clone());
+            let response = Box::pin(waiter.scope(self.renew(message))).await?;
             slot.record_renewal();
             if !Box::pin(sender.send(response)).await? {
                 return Ok(());

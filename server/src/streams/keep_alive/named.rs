@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::{try_join, try_join_all};
+use futures_util::future::{join, join_all};
 use tenure_core::types::limits::{KEEP_ALIVE_TOKENS_MAX, LEASES_RENEWED_AT_ONCE_MAX};
 use tenure_edge::listen::{Deadline, RequestId};
 use tenure_proto::{Rpc, v1};
@@ -64,10 +64,15 @@ pub(super) async fn renew(
         .map(|token| renew_named_token(pipeline, caller, deadlines, token));
 
     // Run them concurrently, so that an auth method that waits for an external system does not
-    // delay the others, and so that their commits share log entries.
+    // delay the others, and so that their commits share log entries. One call's error must not drop
+    // the others before they are audited.
     let stream_renewals = renew_stream_leases(pipeline, caller, deadlines, stream_renewals);
-    let (results, tokens) = try_join(stream_renewals, try_join_all(renewed)).await?;
-    Ok(v1::KeepAliveResponse { results, tokens })
+    let (results, tokens) = join(stream_renewals, join_all(renewed)).await;
+
+    Ok(v1::KeepAliveResponse {
+        results: results?,
+        tokens: tokens.into_iter().collect::<Result<_, _>>()?,
+    })
 }
 
 async fn renew_stream_leases(

@@ -153,6 +153,7 @@ impl Load {
         };
         if workloads.iter().any(has_leases) {
             leases::start_watchers(load).await;
+            load.spawn(sessions::renew_throughout(load));
         }
         join_all(workloads.iter().map(|workload| workload.start(load))).await;
         load

@@ -34,6 +34,34 @@ pub fn start(load: &'static Load) {
     });
 }
 
+/// Renews a long-lived lease over two streams, which are still open when a leader fails.
+pub async fn renew_throughout(load: &Load) {
+    let lease = loop {
+        if let Some(token) = load.create_token(None, None).await
+            && let Some(lease) = load.grant_lease(&token, None).await
+        {
+            break lease;
+        }
+        if !load.wait(300..=1_000).await {
+            return;
+        }
+    };
+
+    tokio::join!(keep_renewing(load, &lease), keep_renewing(load, &lease));
+}
+
+/// Reopens a keep-alive stream until the lease or its token is invalid.
+async fn keep_renewing(load: &Load, lease: &Lease) {
+    while continues(load, &lease.owner, 0..=300).await
+        && !model().lifetimes.is_known_invalid(lease.subject)
+    {
+        let start = world().now();
+        if let Err(failure) = keep_alive(load, lease).await {
+            record_close(load, &lease.owner, start, &failure).await;
+        }
+    }
+}
+
 /// Runs until the token or the lease is invalid.
 async fn run_session(load: &'static Load) -> Option<()> {
     let ttl_ms = random().pick(&[1_000, 1_000, 2_000]);
@@ -60,15 +88,7 @@ async fn run_session(load: &'static Load) -> Option<()> {
             });
         }
     };
-    let keep_alive = async {
-        while continues(0..=300).await && has_lease() {
-            let start = world().now();
-            if let Err(failure) = keep_alive(load, &lease).await {
-                record_close(load, &token, start, &failure).await;
-            }
-        }
-    };
-    tokio::join!(renew, keep_alive);
+    tokio::join!(renew, keep_renewing(load, &lease));
     Some(())
 }
 
@@ -167,7 +187,9 @@ async fn keep_alive(load: &Load, lease: &Lease) -> Result<(), Failure> {
         {
             Some("") => {
                 record_renewal(lease, span, Effect::Applied);
-                Workload::Sessions.count_round();
+                if lease.ttl_ms.is_some() {
+                    Workload::Sessions.count_round();
+                }
             }
             Some("LEASE_NOT_FOUND") => {
                 model().lifetimes.saw(lease.subject, span, false);
