@@ -4,10 +4,11 @@
 
 use std::{
     path::Path,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
-use tenure_tests::server_cluster::{Fleet, Outcome, ServerCluster};
+use tenure_tests::server_cluster::{Fleet, FleetCounts, Outcome, ServerCluster};
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use tokio::time::sleep;
 
 use super::temp_dir;
@@ -81,23 +82,30 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let last_term = term(cluster, active).await?;
     let displaced = fleet.clients_on(active);
 
+    let survivors: Vec<usize> = NODES.into_iter().filter(|node| *node != active).collect();
+    let cpu_before = cpu_time(cluster, &survivors)?;
+    fleet.take_counts();
+
+    let killed_at = SystemTime::now();
     let killed = Instant::now();
     cluster.node_mut(active)?.kill();
     let successor = cluster.wait_active_except(&[active]).await?;
-    let election = killed.elapsed();
     let new_term = term(cluster, successor).await?;
     fleet.wait_connected(Some(active), TIMEOUT).await?;
     let resumed_ms = killed.elapsed().as_millis();
+    let cpu = cpu_time(cluster, &survivors)? - cpu_before;
+
+    let election = activation_delay(cluster, successor, killed_at)?;
     println!(
         "kill -9 of the active node: a new one after {} ms, its {displaced} clients resumed after \
          {resumed_ms} ms",
         election.as_millis()
     );
+    report_recovery_cost(&fleet.take_counts(), cpu, displaced);
 
     // A lease that is no longer renewed expires within this time.
     sleep(ttl).await;
     fleet.renew_all(TIMEOUT).await?;
-    let survivors: Vec<usize> = NODES.into_iter().filter(|node| *node != active).collect();
     peak_mib = peak_mib.max(report_memory(cluster, &fleet, &survivors)?);
     let elections = (last_term - first_term) + (term(cluster, successor).await? - new_term);
     let lost = fleet.lost_leases();
@@ -119,6 +127,48 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         Ok(())
     } else {
         Err(format!("missed targets: {}", missed.join(", ")))
+    }
+}
+
+/// Returns how long after `killed_at` a node last became active, according to its log. A health
+/// check would include the delays of the load generator, which is saturated at that time.
+fn activation_delay(
+    cluster: &mut ServerCluster,
+    node: usize,
+    killed_at: SystemTime,
+) -> Outcome<Duration> {
+    let log = std::fs::read_to_string(cluster.node_mut(node)?.process()?.stderr())
+        .map_err(|error| format!("failed to read the log of node {node}: {error}"))?;
+
+    log.lines()
+        .rfind(|line| line.contains("this node is active"))
+        .and_then(|line| line.split_whitespace().next())
+        .and_then(|timestamp| OffsetDateTime::parse(timestamp, &Rfc3339).ok())
+        .and_then(|time| u64::try_from(time.unix_timestamp_nanos()).ok())
+        .map(|nanos| SystemTime::UNIX_EPOCH + Duration::from_nanos(nanos))
+        .and_then(|activated_at| activated_at.duration_since(killed_at).ok())
+        .ok_or_else(|| format!("the log of node {node} has no activation after the kill"))
+}
+
+/// Returns the total CPU time that these nodes have used.
+fn cpu_time(cluster: &mut ServerCluster, nodes: &[usize]) -> Outcome<Duration> {
+    nodes
+        .iter()
+        .map(|node| cluster.node_mut(*node)?.process()?.cpu_time())
+        .sum()
+}
+
+/// Prints the work between the kill and the last client's resumption.
+fn report_recovery_cost(counts: &FleetCounts, cpu: Duration, displaced: usize) {
+    let displaced = displaced.max(1) as f64;
+    let cpu_ms = cpu.as_secs_f64() * 1e3 / displaced;
+    let openings = counts.watches_opened as f64 / displaced;
+    println!("per displaced client: {cpu_ms:.2} ms of server CPU, {openings:.2} watches opened");
+
+    let total: u64 = counts.rejections.values().sum();
+    println!("streams rejected or closed by a node: {total}");
+    for (reason, count) in &counts.rejections {
+        println!("  {reason}: {count}");
     }
 }
 

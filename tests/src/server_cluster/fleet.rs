@@ -2,6 +2,7 @@
 //! renews the lease over a KeepAlive stream, sees the renewals on a Watch, and moves to another node
 //! when its node fails.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,6 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic::{Code, Request, Status};
+use tonic_types::StatusExt;
 
 use super::{Outcome, ServerCluster, ServerNode, WAIT_TIMEOUT, wait_until};
 
@@ -48,6 +50,15 @@ pub struct Fleet {
     clients: JoinSet<()>,
 }
 
+/// What the clients needed to stay connected.
+#[derive(Debug, Default)]
+pub struct FleetCounts {
+    /// The watches that were opened successfully.
+    pub watches_opened: u64,
+    /// The errors with which a node rejected or closed a stream, by reason.
+    pub rejections: BTreeMap<String, u64>,
+}
+
 struct Shared {
     urls: Vec<String>,
     /// The CA certificate, if the nodes use TLS.
@@ -57,6 +68,7 @@ struct Shared {
     /// Incremented to make every client renew at once.
     round: watch::Sender<u64>,
     statuses: Mutex<Vec<ClientStatus>>,
+    counts: Mutex<FleetCounts>,
 }
 
 #[derive(Clone, Default)]
@@ -91,6 +103,7 @@ impl Fleet {
                 is_renewing: AtomicBool::new(true),
                 round: watch::Sender::new(0),
                 statuses: Mutex::default(),
+                counts: Mutex::default(),
             }),
             clients: JoinSet::new(),
         };
@@ -150,6 +163,11 @@ impl Fleet {
         self.count(|status| status.is_lease_lost)
     }
 
+    /// Returns the counts since the previous call.
+    pub fn take_counts(&self) -> FleetCounts {
+        std::mem::take(&mut self.shared.counts())
+    }
+
     fn count(&self, matches: impl Fn(&ClientStatus) -> bool) -> usize {
         let statuses = self.shared.statuses();
         statuses.iter().filter(|status| matches(status)).count()
@@ -181,6 +199,10 @@ impl Fleet {
 impl Shared {
     fn statuses(&self) -> MutexGuard<'_, Vec<ClientStatus>> {
         self.statuses.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn counts(&self) -> MutexGuard<'_, FleetCounts> {
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn update(&self, number: usize, change: impl FnOnce(&mut ClientStatus)) {
@@ -245,7 +267,12 @@ impl<'a> Client<'a> {
             };
             let Err(status) = self.serve(channel.clone(), node).await;
             self.shared.update(self.number, |status| status.node = None);
+
             // Only the server's own errors have details.
+            if let Some(info) = status.get_details_error_info() {
+                let mut counts = self.shared.counts();
+                *counts.rejections.entry(info.reason).or_default() += 1;
+            }
             match status.code() {
                 Code::DataLoss => return status.message().to_owned(),
                 _ if status.details().is_empty() => {
@@ -299,6 +326,7 @@ impl<'a> Client<'a> {
             ..WatchRequest::default()
         });
         let mut events = service.watch(watch).await?.into_inner();
+        self.shared.counts().watches_opened += 1;
         self.observe(events.message().await?.ok_or_else(closed)?)?;
         let (renewals, queue) = mpsc::channel(1);
         let keep_alive = self.request(ReceiverStream::new(queue));

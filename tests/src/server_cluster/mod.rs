@@ -18,7 +18,7 @@ use std::path::PathBuf;
 
 pub use certificates::TestCa;
 pub use cluster::{Keys, ServerCluster, ServerOptions};
-pub use fleet::{Fleet, raise_file_limit};
+pub use fleet::{Fleet, FleetCounts, raise_file_limit};
 pub use network::{Host, Network, can_create_networks};
 pub use node::{ServerNode, is_invalid_token};
 pub use slow::{Link, SlowHardware};
