@@ -109,6 +109,7 @@ mod mount;
 mod orphan_by_creator;
 mod orphan_search;
 mod policy;
+mod queue_index;
 mod rate_limits;
 mod read_set;
 mod recoverable_root_key;
@@ -179,6 +180,7 @@ pub use mount::{AuditNonHmacKeys, MountAttributes, MountRecord, Mounts, UserLock
 pub use orphan_by_creator::OrphansByCreator;
 pub use orphan_search::{OrphanSearch, OrphanSearches};
 pub use policy::{Policies, PolicyRecord, TemplateOptions};
+pub use queue_index::QueueIndex;
 pub use rate_limits::{RateLimitRecord, RateLimits, RateLimitsRecord};
 pub use read_set::{ReadMark, ViewReadSet};
 pub use recoverable_root_key::RecoverableRootKeys;

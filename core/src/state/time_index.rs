@@ -67,6 +67,14 @@ impl DueCursor {
         Self(super::successor(&key_of::<TimeIndex>(due)))
     }
 
+    /// Moves forward, if necessary, to after all rows that expire before `at`.
+    pub fn advance(&mut self, at: UnixMillis) {
+        let position = Self::at(at);
+        if position.0 > self.0 {
+            *self = position;
+        }
+    }
+
     /// Moves back, if necessary, to before all rows that expire at `at`.
     pub fn rewind(&mut self, at: UnixMillis) {
         let position = Self::at(at);
@@ -85,11 +93,6 @@ impl TimeIndex {
             None => range_of::<Self>(&[]).1,
         };
         (from.0.clone().min(end.clone()), end)
-    }
-
-    /// Returns the range of all rows starting at `from`.
-    pub fn range_from(from: &DueCursor) -> (Bytes, Bytes) {
-        (from.0.clone(), range_of::<Self>(&[]).1)
     }
 
     /// Returns the range of rows, starting at `from`, that expire before `end`.

@@ -40,12 +40,6 @@ pub fn due(
     Ok(rows.into_iter().map(|row| row.key).collect())
 }
 
-/// Returns when the first row at or after `cursor` is due, or `None` if there is none.
-pub fn next_due(view: &View<'_>, cursor: &DueCursor) -> Result<Option<UnixMillis>, ReadError> {
-    let rows = view.peek::<TimeIndex>(TimeIndex::range_from(cursor), 1)?;
-    Ok(rows.first().map(|row| row.key.at))
-}
-
 /// Plans one range deletion over the start of the index, where rows have already been deleted one
 /// by one, so that later scans skip their RocksDB tombstones quickly. The range runs from `from` to
 /// the first remaining row, or at most to the time `end`. A concurrent write into the range causes

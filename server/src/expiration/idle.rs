@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use tenure_core::{
-    state::{DueCursor, ReadError, View},
-    token,
+    state::{ReadError, View},
     types::UnixMillis,
 };
 
-use super::{jobs::expiry, retry_queue::RetryQueue};
+use super::{due_reader::DueReader, jobs::expiry, retry_queue::RetryQueue};
 
 /// The longest sleep. It is short because cluster time can jump forward.
-const SLEEP_MAX: Duration = Duration::from_millis(250);
+const SLEEP_MAX_MS: u64 = 250;
+const SLEEP_MAX: Duration = Duration::from_millis(SLEEP_MAX_MS);
 
 /// How long an idle manager sleeps.
 pub(super) struct IdleWait {
@@ -24,7 +24,7 @@ pub(super) struct IdleWait {
 /// wake the manager while the expiry job cannot run: either expiration is suspended after a restore
 /// (`is_expiration_held`), or the whole job is in the retry queue.
 pub(super) fn idle_wait(
-    cursor: &DueCursor,
+    cursor: &DueReader,
     retry_queue: &RetryQueue,
     is_expiration_held: bool,
     view: &View<'_>,
@@ -36,12 +36,15 @@ pub(super) fn idle_wait(
             timeout: SLEEP_MAX,
         });
     }
-    Ok(sleep_until(token::next_due(view, cursor)?, now))
+
+    // Looking further ahead would cross the deleted row of every renewed or revoked lease.
+    let horizon = now.saturating_add_ms(SLEEP_MAX_MS);
+    let next = cursor.read(view, horizon, 1)?;
+    Ok(sleep_until(next.first().map_or(horizon, |row| row.at), now))
 }
 
-/// Returns a wait that lasts until the next row is due, but between 1 ms and `SLEEP_MAX`.
-fn sleep_until(next: Option<UnixMillis>, now: UnixMillis) -> IdleWait {
-    let until = next.unwrap_or(UnixMillis::new(u64::MAX));
+/// Returns a wait that lasts until `until`, but between 1 ms and `SLEEP_MAX`.
+fn sleep_until(until: UnixMillis, now: UnixMillis) -> IdleWait {
     let remaining = Duration::from_millis(until.get().saturating_sub(now.get()));
     IdleWait {
         until,
@@ -62,11 +65,10 @@ mod tests {
 
     #[test]
     fn sleep_ends_when_next_row_is_due() {
-        let at = |ms| Some(UnixMillis::new(ms));
-        let now = UnixMillis::new(1_000);
-        let ms = |next| sleep_until(next, now).timeout.as_millis();
-        assert_eq!((ms(at(1_040)), ms(at(1_000)), ms(at(5))), (40, 1, 1));
-        assert_eq!((ms(at(9_000)), ms(None)), (250, 250));
+        for (due, expected) in [(1_040, 40), (1_000, 1), (5, 1), (9_000, 250)] {
+            let wait = sleep_until(UnixMillis::new(due), UnixMillis::new(1_000));
+            assert_eq!(wait.timeout.as_millis(), expected);
+        }
     }
 
     /// Newly written rows must not wake the manager either, or each new lease would trigger a step.
@@ -82,7 +84,7 @@ mod tests {
         txn.insert_plain::<TimeIndex>(&due, &()).unwrap();
         store.commit(txn.into_ops());
         let view = View::new(&store, &barrier);
-        let cursor = DueCursor::default();
+        let cursor = DueReader::default();
         let wait_for = |queue: &RetryQueue, is_expiration_held| {
             let sleep = idle_wait(
                 &cursor,

@@ -5,20 +5,25 @@ use tenure_core::{
     types::UnixMillis,
 };
 
+use super::due_reader::DueReader;
+
 /// After this many individual row deletions, a range deletion covers them in the time index.
 const TRIM_AFTER_ROWS: usize = 4_096;
+/// The longest span of expiry times in one trim. A trim first verifies that its range is empty, and
+/// hours of renewals would make that scan slow. Earlier deleted rows are left to compaction.
+const TRIM_SPAN_MS_MAX: u64 = 5_000;
 
 /// The cursors of the jobs that work on the time index.
 #[derive(Default)]
 pub(super) struct TimeIndexCursors {
-    /// Positioned after the last processed row.
-    pub(super) due: DueCursor,
+    /// Positioned before the first unprocessed row.
+    pub(super) due: DueReader,
     /// Positioned after the last row scanned for idempotency records while expiration is suspended
     /// after a restore. It is separate from `due`, because the token and lease rows that this scan
     /// skips still have to be processed.
-    pub(super) idempotency_scan: DueCursor,
+    pub(super) idempotency_scan: DueReader,
     /// Where the last trim (range deletion) ended.
-    pub(super) trimmed: DueCursor,
+    trimmed: DueCursor,
     /// The number of rows deleted individually since the last trim.
     deleted_since_trim: usize,
     /// The latest expiry time among the deleted rows.
@@ -28,14 +33,14 @@ pub(super) struct TimeIndexCursors {
 impl TimeIndexCursors {
     /// Moves the read cursors back, if necessary, to before all rows that expire at `at`.
     pub(super) fn rewind(&mut self, at: UnixMillis) {
-        self.due.rewind(at);
-        self.idempotency_scan.rewind(at);
+        self.due.cursor().rewind(at);
+        self.idempotency_scan.cursor().rewind(at);
     }
 
     /// Records that these due rows were processed.
     pub(super) fn record_expired(&mut self, rows: &[Due]) {
         if let Some(last) = rows.last() {
-            self.due = DueCursor::after(last);
+            *self.due.cursor() = DueCursor::after(last);
             self.latest_deleted_expiry = self.latest_deleted_expiry.max(Some(last.at));
         }
         self.deleted_since_trim += rows.len();
@@ -44,7 +49,7 @@ impl TimeIndexCursors {
     /// Records that these due rows were scanned for idempotency records.
     pub(super) fn record_idempotency_scan(&mut self, rows: &[Due]) {
         if let Some(last) = rows.last() {
-            self.idempotency_scan = DueCursor::after(last);
+            *self.idempotency_scan.cursor() = DueCursor::after(last);
         }
     }
 
@@ -52,6 +57,13 @@ impl TimeIndexCursors {
     pub(super) fn trim_to(&self) -> Option<UnixMillis> {
         self.latest_deleted_expiry
             .filter(|_| self.deleted_since_trim >= tenure_platform::limit!(TRIM_AFTER_ROWS))
+    }
+
+    /// Returns where the trim up to `end` starts.
+    pub(super) fn trim_from(&self, end: UnixMillis) -> DueCursor {
+        let mut start = self.trimmed.clone();
+        start.advance(UnixMillis::new(end.get().saturating_sub(TRIM_SPAN_MS_MAX)));
+        start
     }
 
     /// Records that the index was trimmed up to `end`.
@@ -79,19 +91,33 @@ mod tests {
     fn response_scan_does_not_advance_expiry_cursor() {
         let mut cursors = TimeIndexCursors::default();
         cursors.record_idempotency_scan(&[due(50)]);
-        assert_eq!(cursors.idempotency_scan, DueCursor::after(&due(50)));
-        assert_eq!(cursors.due, DueCursor::default());
+        assert_eq!(
+            *cursors.idempotency_scan.cursor(),
+            DueCursor::after(&due(50))
+        );
+        assert_eq!(*cursors.due.cursor(), DueCursor::default());
     }
 
     #[test]
     fn cursor_advances_and_rewinds_for_earlier_rows() {
         let mut cursors = TimeIndexCursors::default();
         cursors.record_expired(&[due(50)]);
-        assert_eq!(cursors.due, DueCursor::after(&due(50)));
+        assert_eq!(*cursors.due.cursor(), DueCursor::after(&due(50)));
         cursors.rewind(UnixMillis::new(60));
-        assert_eq!(cursors.due, DueCursor::after(&due(50)));
+        assert_eq!(*cursors.due.cursor(), DueCursor::after(&due(50)));
         cursors.rewind(UnixMillis::new(50));
-        assert_eq!(cursors.due, DueCursor::at(UnixMillis::new(50)));
+        assert_eq!(*cursors.due.cursor(), DueCursor::at(UnixMillis::new(50)));
+    }
+
+    #[test]
+    fn trims_are_short_and_do_not_overlap() {
+        let mut cursors = TimeIndexCursors::default();
+        cursors.record_trimmed(UnixMillis::new(8_000));
+
+        for (end, start) in [(9_000, 8_000), (60_000, 55_000)] {
+            let expected = DueCursor::at(UnixMillis::new(start));
+            assert_eq!(cursors.trim_from(UnixMillis::new(end)), expected);
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use tenure_core::{
-    state::{AccessRevisions, CleanupQueue, CredentialQueue, TimeIndex},
+    state::{AccessRevisions, CleanupQueue, CredentialQueue, QueueIndex, TimeIndex},
     token::Revocations,
 };
 use tenure_raft::state::{AppliedBatch, ApplyObserver, Change, Derived, State};
@@ -25,6 +25,7 @@ use super::{ExpirationWakeup, Keys, RateLimiter, RecordChanges, StateView, Watch
 pub(super) struct DerivedState {
     pub revocations: Arc<Revocations>,
     pub access_revisions: AccessRevisions,
+    pub queues: QueueIndex,
 }
 
 /// The components to notify when Raft entries are applied.
@@ -50,6 +51,12 @@ impl StateObserver {
         let mut affects_revocations = false;
 
         for change in applied.changes {
+            match change {
+                Change::Put { key, .. } => after.queues.put(key),
+                Change::Delete { key, .. } => after.queues.delete(key),
+                Change::DeleteRange { start, end, .. } => after.queues.delete_range(start, end),
+            }
+
             match change {
                 Change::Put { key, .. } | Change::Delete { key, .. } => {
                     after.access_revisions.record_key(key, applied.revision);
@@ -134,6 +141,7 @@ impl ApplyObserver for StateObserver {
                 Ok(DerivedState {
                     revocations: Arc::new(revocations),
                     access_revisions: AccessRevisions::new(state.0.revision()),
+                    queues: QueueIndex::default(),
                 })
             });
 

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use tenure_core::{
     barrier::{Barrier, BarrierError},
     cluster_version::ClusterVersion,
-    state::{AccessRevisions, Op, Store, StoreError, StoredRecord, Txn, Urgency, ViewReadSet},
+    state::{
+        AccessRevisions, Op, QueueIndex, Store, StoreError, StoredRecord, Txn, Urgency, ViewReadSet,
+    },
     token::Revocations,
     types::UnixMillis,
 };
@@ -38,6 +40,28 @@ impl StateView {
             .map(|derived| Arc::clone(&derived.revocations));
         revocations.ok_or_else(|| Error::internal("the state has no index of revocations"))
     }
+
+    /// Returns the queue index, if it covers the range and describes exactly this view.
+    fn queue_index(&self, start: &[u8], end: &[u8]) -> Option<&QueueIndex> {
+        if !QueueIndex::covers(start, end) || self.0.basis().is_some() || self.0.is_replaced() {
+            return None;
+        }
+
+        Some(&self.0.derived::<DerivedState>()?.queues)
+    }
+
+    fn scan_unindexed(
+        &self,
+        start: &[u8],
+        end: &[u8],
+        limit: usize,
+    ) -> Result<Vec<(Bytes, StoredRecord)>, StoreError> {
+        let found = self.0.scan(start, end, limit).map_err(store_error)?;
+        Ok(found
+            .into_iter()
+            .map(|(key, record)| (key, to_stored_record(record)))
+            .collect())
+    }
 }
 
 impl Store for StateView {
@@ -55,11 +79,12 @@ impl Store for StateView {
         end: &[u8],
         limit: usize,
     ) -> Result<Vec<(Bytes, StoredRecord)>, StoreError> {
-        let found = self.0.scan(start, end, limit).map_err(store_error)?;
-        Ok(found
-            .into_iter()
-            .map(|(key, record)| (key, to_stored_record(record)))
-            .collect())
+        match self.queue_index(start, end) {
+            Some(index) => index.scan(self, (start, end), limit, |from, limit| {
+                self.scan_unindexed(from, end, limit)
+            }),
+            None => self.scan_unindexed(start, end, limit),
+        }
     }
 
     fn revision(&self) -> u64 {

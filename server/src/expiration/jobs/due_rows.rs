@@ -4,13 +4,16 @@
 use std::time::Duration;
 
 use tenure_core::{
-    state::{Due, DueCursor, TimeIndex, key_of},
-    token::{self, Context},
+    state::{Due, TimeIndex, key_of},
+    token::Context,
 };
 
 use crate::{
     error::Error,
-    expiration::job::{FirstRow, Shared},
+    expiration::{
+        due_reader::DueReader,
+        job::{FirstRow, Shared},
+    },
 };
 
 /// The due rows after a cursor.
@@ -24,10 +27,10 @@ pub(super) struct DueRows {
 pub(super) fn read(
     context: Context<'_>,
     shared: &Shared,
-    cursor: &DueCursor,
+    cursor: &DueReader,
     rows: usize,
 ) -> Result<DueRows, Error> {
-    let mut all = token::due(context.view, cursor, context.now, rows)?;
+    let mut all = cursor.read(context.view, context.now, rows)?;
     // All of them have expired. The view records the latest, so that the manager makes it final.
     all.retain(|row| context.view.has_expired(row.at, context.now));
     let is_deferred = |row: &Due| shared.retry_queue.contains_row(|| key_of::<TimeIndex>(row));
@@ -43,7 +46,7 @@ pub(super) fn read(
 pub(super) fn first(
     context: Context<'_>,
     shared: &Shared,
-    cursor: &DueCursor,
+    cursor: &DueReader,
 ) -> Result<Option<FirstRow>, Error> {
     let due = read(context, shared, cursor, 1)?;
     Ok(due.eligible.first().map(|row| FirstRow {

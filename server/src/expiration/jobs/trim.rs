@@ -1,4 +1,4 @@
-//! Covers the already processed start of the time index with one range deletion, so that scans need
+//! Covers a recently processed part of the time index with one range deletion, so that scans need
 //! not skip over each individually deleted row.
 
 use tenure_core::token::{self, Context};
@@ -23,7 +23,9 @@ impl Job for Trim {
         let Some(end) = shared.time_index.trim_to() else {
             return Ok(None);
         };
-        let txn = token::trim_time_index(context.view, &shared.time_index.trimmed, end)?;
+
+        let start = shared.time_index.trim_from(end);
+        let txn = token::trim_time_index(context.view, &start, end)?;
         Ok(Some(Step::new(txn, move |shared| {
             shared.time_index.record_trimmed(end);
         })))
