@@ -10,6 +10,7 @@ pub mod batch;
 pub mod clock;
 pub mod codec;
 mod completeness;
+pub mod database_stats;
 pub mod fence;
 pub mod files;
 pub mod identity;

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rocksdb::{DB, WriteBatch};
+use rocksdb::{DB, Options, WriteBatch};
 
 use super::{keys, memory::LogCache};
 use crate::{codec, rocks, types::LogId};
@@ -14,6 +14,8 @@ use crate::{codec, rocks, types::LogId};
 /// State shared by the handles and the sync thread.
 pub(super) struct Inner {
     pub(super) db: DB,
+    /// The options that `db` was opened with, which hold its statistics.
+    pub(super) options: Options,
     pub(super) memory: Mutex<LogCache>,
     /// Bytes appended since the last [`super::LogStore::reset_bytes`].
     pub(super) appended_bytes: AtomicU64,

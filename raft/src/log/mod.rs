@@ -38,7 +38,9 @@ pub(crate) use self::open::lock_out_writers;
 use self::{inner::Inner, sync::Job};
 pub use self::{open::LogError, reader::LogReader};
 use crate::{
-    codec, rocks,
+    codec,
+    database_stats::DatabaseStats,
+    rocks,
     types::{Entry, LogId, TypeConfig, Vote},
 };
 
@@ -93,6 +95,11 @@ impl LogStore {
     /// Returns the index of the last entry, or 0 for an empty log.
     pub fn last_index(&self) -> u64 {
         self.inner.memory().last.map_or(0, |last| last.index())
+    }
+
+    /// Returns the database's statistics. May block.
+    pub(crate) fn stats(&self) -> Result<DatabaseStats, rocksdb::Error> {
+        DatabaseStats::read(&self.inner.db, &self.inner.options)
     }
 
     /// Returns the last durable vote. This node has granted no later one.

@@ -129,6 +129,7 @@ impl LogStore {
 
         let inner = Arc::new(Inner {
             db,
+            options: options.clone(),
             memory: Mutex::new(memory),
             appended_bytes: AtomicU64::new(bytes),
             sync_timer: SyncTimer::default(),
@@ -158,7 +159,8 @@ impl LogReader {
         }
         let mark = Marker::read(&marker_path)?;
 
-        let db = DB::open_for_read_only(&rocks::inspect_options()?, data_dir.join(LOG_DIR), false)?;
+        let options = rocks::inspect_options()?;
+        let db = DB::open_for_read_only(&options, data_dir.join(LOG_DIR), false)?;
         if let Some(format) = db.get(keys::FORMAT)? {
             check_format(&format)?;
         }
@@ -167,6 +169,7 @@ impl LogReader {
 
         Ok(Self::new(Arc::new(Inner {
             db,
+            options,
             memory: Mutex::new(memory),
             appended_bytes: AtomicU64::default(),
             sync_timer: SyncTimer::default(),

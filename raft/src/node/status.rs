@@ -20,6 +20,7 @@ use crate::batch::{self, ProposedCounts};
 use crate::files;
 use crate::limits::CLUSTER_VERSION;
 use crate::{
+    database_stats::DatabaseStats,
     files::DiskSpace,
     types::{Member, NodeId, Revision},
 };
@@ -220,6 +221,15 @@ impl Node {
             members,
             voter_sets: VoterSets::new(core.state.membership().membership(), membership),
         })
+    }
+
+    /// Returns the name and statistics of each database, or `None` if the node is uninitialized or
+    /// its state is being replaced. May block.
+    pub fn database_stats(&self) -> Option<[(&'static str, DatabaseStats); 2]> {
+        let core = self.core()?;
+        let state = core.state.view().ok()?.generation().stats().ok()?;
+
+        Some([("state", state), ("log", core.log.stats().ok()?)])
     }
 
     /// Reports the names of this node's snapshot schedules to its peers. Only the first call has an

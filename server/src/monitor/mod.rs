@@ -4,12 +4,14 @@
 mod backlog;
 mod caches;
 mod certificates;
+mod compaction;
 mod non_voters;
 mod quotas;
 mod record_counts;
 mod recovery_point;
 mod replication;
 mod silence;
+mod sustained;
 mod voters;
 mod write_backlog;
 
@@ -21,14 +23,14 @@ use tokio::time::sleep;
 
 use self::{
     backlog::BacklogCheck, caches::CacheMonitor, certificates::CertificateCheck,
-    non_voters::NonVoterCheck, quotas::QuotaGauges, record_counts::RecordCounter,
-    recovery_point::RecoveryPointCheck, replication::ReplicationCheck, voters::VoterCheck,
-    write_backlog::WriteBacklogCheck,
+    compaction::CompactionCheck, non_voters::NonVoterCheck, quotas::QuotaGauges,
+    record_counts::RecordCounter, recovery_point::RecoveryPointCheck,
+    replication::ReplicationCheck, voters::VoterCheck, write_backlog::WriteBacklogCheck,
 };
 use crate::{
     instance::Instance,
     limits::MONITOR_CHECK_MS,
-    state::{RecordChanges, read_errors},
+    state::{RecordChanges, StateView, read_errors},
 };
 
 /// Problem kind: a read of the state has failed on this node.
@@ -43,10 +45,12 @@ pub async fn run(
     certificates: Vec<(String, TlsReload)>,
 ) {
     // These are separate loops, so that a hung disk does not stop the checks that do not read from
-    // it.
+    // it, and a long count of the records does not hide a write stall.
     tokio::join!(
         run_in_memory_checks(&instance, certificates),
         run_storage_checks(&instance, changes),
+        run_compaction_check(&instance),
+        run_cleanup_check(&instance),
     );
 }
 
@@ -103,6 +107,31 @@ async fn run_storage_checks(instance: &Arc<Instance>, changes: Arc<RecordChanges
         // The task fails only when the runtime shuts down.
         let Ok(checked) = checked.await else { return };
         checks = checked;
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn run_cleanup_check(instance: &Instance) {
+    loop {
+        if let Ok(view) = instance.state.node.view() {
+            let metrics = instance.metrics.expiration.clone();
+            // A failed read is reported as a problem of its own.
+            let _ = spawn_blocking(move || metrics.read_pending(&StateView(view))).await;
+        }
+
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn run_compaction_check(instance: &Instance) {
+    let mut compactions = CompactionCheck::new(&instance.metrics.edge);
+
+    loop {
+        let node = instance.state.node.clone();
+        if let Ok(Some(sample)) = spawn_blocking(move || node.database_stats()).await {
+            compactions.check(&sample, &instance.problems);
+        }
+
         sleep(CHECK_INTERVAL).await;
     }
 }

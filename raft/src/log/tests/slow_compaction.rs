@@ -88,3 +88,17 @@ async fn the_state_is_compacted_while_the_log_is() {
     let files = compacted.expect("the compaction is blocked").unwrap();
     assert_ne!(files[0].level, 0);
 }
+
+#[tokio::test]
+async fn delayed_and_stopped_writes_are_reported_as_a_stall() {
+    let blocked = BlockedLog::new().await;
+    assert!(!blocked.log.stats().unwrap().is_stalled);
+
+    for trigger in [
+        "level0_slowdown_writes_trigger",
+        "level0_stop_writes_trigger",
+    ] {
+        blocked.log.inner.db.set_options(&[(trigger, "8")]).unwrap();
+        assert!(blocked.log.stats().unwrap().is_stalled, "{trigger}");
+    }
+}

@@ -2,6 +2,7 @@
 
 mod counts;
 mod problems;
+mod storage;
 
 use tenure_client::Health;
 use tenure_tests::server_cluster::{ServerNode, WAIT_TIMEOUT, wait_until};
