@@ -56,7 +56,7 @@ struct Arguments {
 enum Run {
     /// Compare Tenure with OpenBao, Vault and etcd
     Compare(runs::compare::Arguments),
-    /// Measure throughput, memory, disk and recovery with a million tokens
+    /// Measure throughput, memory, disk, recovery and cleanup with a million tokens
     Growth(runs::growth::Arguments),
     /// Measure the pause in writes when the active node is killed
     Failover(runs::failover::Arguments),

@@ -1,11 +1,17 @@
-//! Fills a cluster with tokens by logging in, and compares it with the same cluster when empty.
+//! Fills a cluster with tokens by logging in, and compares it with the same cluster when empty. Then
+//! revokes the tokens again.
+
+mod explosion;
 
 use std::{
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
-use tenure_tests::server_cluster::{Outcome, Traffic, wait_until};
+use tenure_tests::{
+    isolation,
+    server_cluster::{Outcome, Traffic, tenure_binary, wait_until},
+};
 
 use super::{format_millis, median, temp_dir};
 use crate::{
@@ -39,7 +45,7 @@ pub struct Arguments {
     /// Number of tokens to create
     #[arg(long, default_value_t = 1_000_000)]
     tokens: u32,
-    /// Markdown page in which to replace the table
+    /// Markdown page in which to replace the tables
     #[arg(long)]
     page: Option<PathBuf>,
 }
@@ -62,7 +68,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let temp = temp_dir(dir)?;
     let mut tenure = Tenure::start(temp.path(), 3, false).await?;
     let endpoint = tenure.http_endpoint(TargetNode::Active).await?;
-    let fixture = Fixture::create(&endpoint, tenure.keys.root.expose()).await?;
+    let mut fixture = Fixture::create(&endpoint, tenure.keys.root.expose()).await?;
     let empty = measure(&mut tenure, &fixture).await?;
 
     let mut rates = Vec::new();
@@ -119,7 +125,6 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             DISK_TARGET_MIB,
         ),
     ] {
-        let format_mib = |mib: u64| format!("{} MiB", format_count(mib as f64));
         row(
             name,
             sizes.map(format_mib),
@@ -149,10 +154,38 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let cells = failures.map(|count| format_count(count as f64));
     row("Failed requests", cells, "0", failures == [0, 0]);
 
-    // This step is last, so that the other rows are printed even if it fails.
+    // These steps are last, so that the other rows are printed even if they fail.
     let catch_up = format!("{:.0} s", add_node(&mut tenure).await?.as_secs_f64());
     report.add_row(&["A new node becomes a voter", "–", &catch_up]);
+    remove_added_node(&mut tenure).await?;
+
+    explosion::run(&mut tenure, &mut fixture, logins[1], &mut report).await?;
     report.finish(arguments.page.as_deref())
+}
+
+fn format_mib(mib: u64) -> String {
+    format!("{} MiB", format_count(mib as f64))
+}
+
+/// Runs a `tenure` command against the active node. Returns its output and how long it took.
+async fn run_cli(tenure: &mut Tenure, arguments: &[&str]) -> Outcome<(String, Duration)> {
+    let active = tenure.node_index(TargetNode::Active).await?;
+    let name = arguments.join(" ");
+
+    let started = Instant::now();
+    let output = isolation::command(tenure_binary()?)
+        .args(arguments)
+        .env("TENURE_ADDR", tenure.cluster.node(active)?.url())
+        .env("TENURE_TOKEN", tenure.keys.root.expose())
+        .output()
+        .map_err(|error| format!("failed to run `tenure {name}`: {error}"))?;
+    if !output.status.success() {
+        let error = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("`tenure {name}` failed: {error}"));
+    }
+
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    Ok((text, started.elapsed()))
 }
 
 async fn run_slice(tenure: &mut Tenure, fixture: &Fixture, workload: Workload) -> Outcome<Sample> {
@@ -254,4 +287,14 @@ async fn add_node(tenure: &mut Tenure) -> Outcome<Duration> {
     })
     .await?;
     Ok(started.elapsed())
+}
+
+/// Removes the fourth node, so that as many nodes delete the tokens as created them.
+async fn remove_added_node(tenure: &mut Tenure) -> Outcome<()> {
+    let mut node = tenure.cluster.nodes.pop().ok_or("the cluster is empty")?;
+    node.kill();
+
+    run_cli(tenure, &["operator", "raft", "remove-peer", &node.name]).await?;
+    std::fs::remove_dir_all(&node.data)
+        .map_err(|error| format!("failed to delete {}: {error}", node.data.display()))
 }

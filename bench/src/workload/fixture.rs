@@ -118,6 +118,24 @@ impl Fixture {
         .await
     }
 
+    /// Replaces the application's token with one that survives the revocation of the tokens of
+    /// [`Workload::Login`].
+    ///
+    /// # Errors
+    /// Fails if the login fails.
+    pub async fn log_in_at_another_mount(&mut self, endpoint: &HttpEndpoint) -> Outcome<()> {
+        let role = self.role(Workload::LoginCounted);
+        let path = format!("/v1/auth/{}/login", role.mount);
+        let mut http = endpoint.connect().await?;
+        let login = http
+            .json(Method::POST, &path, &self.root, &role.credentials())
+            .await?;
+
+        let token = login["auth"]["client_token"].as_str();
+        self.token = token.ok_or("the login returned no token")?.to_owned();
+        Ok(())
+    }
+
     /// Returns the role that a login workload uses.
     pub(super) fn role(&self, workload: Workload) -> &AppRole {
         let [plain, counted, quota] = &self.roles;
