@@ -6,8 +6,7 @@
 use std::{
     io::{self, IsTerminal, Read, Write},
     sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
+        Arc, Mutex, MutexGuard, PoisonError,
         mpsc::{self, RecvTimeoutError},
     },
     thread::{self, JoinHandle},
@@ -28,6 +27,8 @@ pub(crate) enum Unit {
     None,
     /// Rows of a listing.
     Rows,
+    /// The named things that a scan has found, and how far it has come. Its pages can be empty.
+    Scan(&'static str),
     /// Bytes of a stream of unknown size.
     Bytes,
     /// Bytes of a file that has this size.
@@ -44,17 +45,22 @@ pub(crate) struct Progress {
 impl Progress {
     /// Starts a progress line with a label such as "Saving snapshot".
     pub(crate) fn start(label: &'static str, unit: Unit) -> Self {
+        Self::with_counter(label, unit, Counter::default())
+    }
+
+    /// Starts a progress line that displays an existing count.
+    pub(crate) fn with_counter(label: &'static str, unit: Unit, counter: Counter) -> Self {
         let can_erase = std::env::var_os("TERM").is_none_or(|term| term != "dumb");
         let terminal = (io::stderr().is_terminal() && can_erase).then(io::stderr);
-        Self::start_on(terminal, label, unit)
+        Self::start_on(terminal, label, unit, counter)
     }
 
     fn start_on(
         terminal: Option<impl Write + Send + 'static>,
         label: &'static str,
         unit: Unit,
+        counter: Counter,
     ) -> Self {
-        let counter = Counter::default();
         let drawer = terminal.and_then(|mut terminal| {
             let (stop, stopped) = mpsc::channel();
             let counter = counter.clone();
@@ -100,23 +106,44 @@ pub(crate) async fn wait<F: Future>(label: &'static str, request: F) -> F::Outpu
     request.await
 }
 
-/// The amount of work done so far. Clones share the count.
+/// The amount of work done so far.
+#[derive(Clone, Copy, Debug, Default)]
+struct Work {
+    done: u64,
+    pages: u64,
+    /// The share of a scan that is complete, if it is known.
+    share: Option<f64>,
+}
+
+/// Counts work. Clones share the count.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Counter(Arc<AtomicU64>);
+pub(crate) struct Counter(Arc<Mutex<Work>>);
 
 impl Counter {
     pub(crate) fn add(&self, amount: usize) {
-        self.0.fetch_add(amount as u64, Ordering::Relaxed);
+        self.lock().done += amount as u64;
+    }
+
+    /// Records a page of a scan, after which this `share` of the scan is complete.
+    pub(crate) fn add_page(&self, found: u64, share: Option<f64>) {
+        let mut work = self.lock();
+        work.done = work.done.saturating_add(found);
+        work.pages += 1;
+        work.share = share;
     }
 
     /// Wraps `reader` to count the bytes read. The count restarts, because a retry rereads them.
     pub(crate) fn track<R>(&self, reader: R) -> CountingReader<R> {
-        self.0.store(0, Ordering::Relaxed);
+        self.lock().done = 0;
         CountingReader(reader, self.clone())
     }
 
-    fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+    fn get(&self) -> Work {
+        *self.lock()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Work> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -129,11 +156,17 @@ impl<R: Read> Read for CountingReader<R> {
     }
 }
 
-fn render(label: &str, unit: Unit, done: u64, elapsed: Duration) -> String {
+fn render(label: &str, unit: Unit, work: Work, elapsed: Duration) -> String {
+    let Work { done, pages, share } = work;
     let mib = |bytes: u64| format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20));
     let amount = match unit {
         Unit::None => String::new(),
         Unit::Rows => format!(": {done}"),
+        Unit::Scan(_) if pages == 0 => String::new(),
+        Unit::Scan(things) => match share {
+            Some(share) => format!(": {done} {things}, {:.1}% scanned", share * 100.0),
+            None => format!(": {done} {things}, page {pages}"),
+        },
         Unit::Bytes | Unit::BytesWithTotal(0) => format!(": {}", mib(done)),
         Unit::BytesWithTotal(total) if done >= total => format!(": {}, finishing", mib(done)),
         Unit::BytesWithTotal(total) => {
@@ -167,17 +200,42 @@ mod tests {
                 "Work: 1.0 MiB, finishing (1m5s)",
             ),
         ] {
+            let work = Work {
+                done,
+                ..Work::default()
+            };
             assert_eq!(
-                render("Work", unit, done, Duration::from_secs(65)),
+                render("Work", unit, work, Duration::from_secs(65)),
                 expected
             );
         }
     }
 
     #[test]
+    fn scan_advances_on_empty_pages() {
+        let counter = Counter::default();
+
+        for (found, share, expected) in [
+            (7, None, "Work: 7 tokens, page 1 (1s)"),
+            (0, None, "Work: 7 tokens, page 2 (1s)"),
+            (0, Some(0.125), "Work: 7 tokens, 12.5% scanned (1s)"),
+        ] {
+            counter.add_page(found, share);
+
+            let line = render(
+                "Work",
+                Unit::Scan("tokens"),
+                counter.get(),
+                Duration::from_secs(1),
+            );
+            assert_eq!(line, expected);
+        }
+    }
+
+    #[test]
     fn line_is_drawn_and_then_erased_on_drop() {
         let (mut screen, terminal) = io::pipe().unwrap();
-        let progress = Progress::start_on(Some(terminal), "Work", Unit::Rows);
+        let progress = Progress::start_on(Some(terminal), "Work", Unit::Rows, Counter::default());
         progress.counter().add(7);
         let mut text = String::new();
         while !text.contains("Work: 7 (") {
@@ -198,7 +256,7 @@ mod tests {
         let counter = Counter::default();
         for _ in 0..2 {
             io::copy(&mut counter.track(&b"abc"[..]), &mut io::sink()).unwrap();
-            assert_eq!(counter.get(), 3);
+            assert_eq!(counter.get().done, 3);
         }
     }
 }

@@ -165,6 +165,16 @@ impl Client {
         prefix: &str,
         by: v1::CountLeasesBy,
     ) -> Result<v1::CountLeasesResponse, Error> {
+        self.count_leases_with_progress(prefix, by, |_| {}).await
+    }
+
+    /// Like [`Client::count_leases_with_response`], and passes each page's count to `on_page`.
+    pub async fn count_leases_with_progress(
+        &self,
+        prefix: &str,
+        by: v1::CountLeasesBy,
+        mut on_page: impl FnMut(u64),
+    ) -> Result<v1::CountLeasesResponse, Error> {
         let mut count = 0u64;
         let mut page_token = String::new();
         let mut groups = BTreeMap::<String, v1::LeaseGroup>::new();
@@ -178,6 +188,7 @@ impl Client {
             };
             let page = self.invoke(Idempotency::Repeatable, request).await?;
 
+            on_page(page.count);
             count = count.saturating_add(page.count);
             for group in page.groups {
                 let key = group.key.clone();

@@ -129,6 +129,7 @@ mod secret;
 mod secrets;
 mod session;
 mod stream;
+mod token_count;
 mod token_roles;
 mod tokens;
 mod transit;
@@ -155,6 +156,7 @@ pub use seal::InitKeys;
 pub use secret::Secret;
 pub use session::{AuthMethod, AwsCredential, DatabaseCredential, Handle, IdentityToken, Session};
 pub use tenure_proto::MFA_HEADER;
+pub use token_count::scanned_share;
 /// gRPC status codes.
 pub use tonic::Code;
 pub use transport::PROBE_HEADER;

@@ -321,3 +321,27 @@ test("tokens: a token is found by its role, its entity, a group's policy or its 
   await control(page, "Look up").click();
   await see(page.getByRole("alert"), "unknown, expired or revoked");
 });
+
+test("tokens: a slow count is labelled as an estimate, and can be completed", {}, async (t) => {
+  await t.cluster.write("auth/token/roles/counted", {});
+  for (let batch = 0; batch < 22; batch++)
+    await Promise.all(Array.from({ length: 50 }, () => t.cluster.write("auth/token/create/counted", { ttl: "1h" })));
+  const page = await t.signIn(t.cluster.rootToken, "tokens");
+  const group = page.getByRole("row").filter({ hasText: "auth/token/create/counted" });
+
+  // The second page never arrives.
+  let requests = 0;
+  await page.route("**/CountTokens", (route) => (++requests === 2 ? undefined : route.fallback()));
+  await control(page, "Count tokens").click();
+  await see(page, "This is an estimate");
+  const estimate = Number((await group.getByText("~").innerText()).replace(/\D/g, ""));
+  assert.ok(Math.abs(estimate - 1100) < 300, String(estimate));
+  await t.inspect(page, "tokens-counts");
+
+  await control(page, "Count exactly").click();
+  await gone(group.filter({ hasText: "~" }));
+  await control(page, "By role").click();
+  await see(group, "1,100");
+
+  await t.cluster.write("sys/leases/revoke-prefix/auth/token/create/counted", {});
+});

@@ -17,6 +17,9 @@ pub trait Cluster: Sync {
     ///
     /// The error describes why there is no response, and contains no secret.
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, String>>;
+
+    /// Receives the progress of a scan of all tokens, after each page.
+    fn report_token_page(&self, _tokens: u64, _next_page_token: &str) {}
 }
 
 /// The operation of a request.

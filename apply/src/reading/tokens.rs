@@ -92,6 +92,9 @@ impl ExistingTokens {
                 )));
             };
 
+            let counts = groups.iter().filter_map(|group| group["count"].as_u64());
+            api.0.report_token_page(counts.sum(), next);
+
             groups.iter().for_each(|group| tokens.add(group));
             if next.is_empty() {
                 return Ok(tokens);

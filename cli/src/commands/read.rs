@@ -7,6 +7,7 @@ use crate::{
     data_input,
     failure::{Failure, code},
     output::{auth_report, data_report, leased_report},
+    progress,
 };
 
 /// Flags of `tenure read`.
@@ -27,8 +28,8 @@ pub(crate) struct ReadArgs {
 pub(crate) async fn run(args: ReadArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let parameters = data_input::object(&data_input::fields(&args.parameters).await?)?;
     let client = context.client(&args.common)?;
-    let mut read = client
-        .read(args.path.trim_matches('/'), parameters.as_bytes())
+    let read = client.read(args.path.trim_matches('/'), parameters.as_bytes());
+    let mut read = progress::wait("Reading", read)
         .await
         .map_err(|error| Failure::call("reading", &error))?;
 

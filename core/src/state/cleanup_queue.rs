@@ -8,7 +8,10 @@
 
 use zeroize::Zeroizing;
 
-use super::table::{Table, strip_table_prefix};
+use super::{
+    Store, StoreError, key_of, range_of,
+    table::{Table, strip_table_prefix},
+};
 use crate::barrier::{NameChain, TokenHash};
 
 /// The queue of cleanup tasks.
@@ -30,7 +33,22 @@ const PATH: u8 = 1;
 const CUBBYHOLE: u8 = 2;
 const ENTITIES: u8 = 3;
 
+/// Bounds the cost of [`CleanupQueue::count_paths`].
+const COUNTED_PATHS_MAX: usize = 100;
+
 impl CleanupQueue {
+    /// Returns the number of revoked source paths that await cleanup, up to 100.
+    pub fn count_paths(store: &dyn Store) -> Result<usize, StoreError> {
+        let (start, end) = range_of::<Self>(&[PATH]);
+        Ok(store.scan(&start, &end, COUNTED_PATHS_MAX)?.len())
+    }
+
+    /// Returns whether any revoked entity awaits cleanup.
+    pub fn has_entities(store: &dyn Store) -> Result<bool, StoreError> {
+        let key = key_of::<Self>(&CleanupTask::Entities);
+        Ok(store.mod_revision(&key)?.is_some())
+    }
+
     /// Returns whether a storage key belongs to this table.
     pub fn owns_key(key: &[u8]) -> bool {
         strip_table_prefix::<Self>(key).is_some()

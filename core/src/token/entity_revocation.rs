@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     Context, Permit, RelatedEntities, RevokeEntity, TokenError, TokenInfo, entry::find_by_hash,
-    list::valid_entries, orphans,
+    hash_scan::Stopwatch, list::valid_entries, orphans,
 };
 use crate::{
     barrier::TokenHash,
@@ -165,7 +165,11 @@ impl<'a> EntityRevocation<'a> {
     }
 
     /// Returns the next stored tokens that [`Self::revoke`] would end.
-    pub fn preview(&self, after: Option<&TokenHash>) -> Result<EntityPreview, TokenError> {
+    pub fn preview(
+        &self,
+        after: Option<&TokenHash>,
+        stopwatch: Stopwatch<'_>,
+    ) -> Result<EntityPreview, TokenError> {
         let untracked_view = self.context.view.fork();
         let untracked = Context {
             view: &untracked_view,
@@ -177,7 +181,7 @@ impl<'a> EntityRevocation<'a> {
             ..untracked
         };
 
-        let (entries, next) = valid_entries(untracked, after)?;
+        let (entries, next) = valid_entries(untracked, after, stopwatch)?;
         let mut tokens = Vec::new();
         for entry in entries {
             if find_by_hash(revoked, &entry.hash)?.is_none() {

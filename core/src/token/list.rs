@@ -1,14 +1,21 @@
 //! Lists tokens in bounded pages. Batch tokens are not stored, so they are not listed. Read-only.
 
-use super::{Context, ListTokens, Permit, TokenEntry, TokenError, TokenInfo, entry::find_by_hash};
+use super::{
+    Context, ListTokens, Permit, TokenEntry, TokenError, TokenInfo,
+    entry::find_by_hash,
+    hash_scan::{HashScan, Stopwatch},
+};
 use crate::{
     barrier::{AccessorHash, TokenHash},
-    state::{Accessors, Tokens, key_of, range_of, successor},
+    state::{Accessors, Tokens},
     types::{
         PolicyName, RoleName, UnixMillis,
         limits::{PAGE_ROWS_MAX, TOKENS_SCANNED_MAX},
     },
 };
+
+/// A page ends once its stored tokens have this size.
+const PAGE_BYTES_MAX: usize = 16 << 20;
 
 /// Criteria for listing tokens. A token must match all fields that are set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,45 +66,35 @@ pub fn list(
     filter: &TokenFilter,
     after: Option<&AccessorHash>,
     limit: usize,
+    stopwatch: Stopwatch<'_>,
 ) -> Result<TokenPage, TokenError> {
     let context = permit.context;
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
-    let (mut start, end) = range_of::<Accessors>(&[]);
-    if let Some(after) = after {
-        start = successor(&key_of::<Accessors>(after));
-    }
+    let mut scan = HashScan::new(after.map(AccessorHash::as_bytes), stopwatch);
 
     let mut tokens = Vec::new();
     let mut scanned = 0;
-    loop {
+    while scan.can_read() && tokens.len() < limit && scanned < TOKENS_SCANNED_MAX {
         // Read no more rows than still fit, so that no scanned token is dropped from the page.
-        let remaining_capacity = limit - tokens.len();
-        let found = context
-            .view
-            .scan::<Accessors>((start.clone(), end.clone()), remaining_capacity)?;
-        let Some(last) = found.last().map(|row| row.key) else {
-            return Ok(TokenPage { tokens, next: None });
-        };
+        let capacity = limit - tokens.len();
+        let found =
+            scan.read::<Accessors, _>(|range| context.view.scan::<Accessors>(range, capacity))?;
 
+        // These rows are small, so a short read has reached the end of its range.
+        let last = found.last().filter(|_| found.len() == capacity);
+        scan.advance(last.map(|row| row.key.as_bytes()));
         scanned += found.len();
-        let is_end = found.len() < remaining_capacity;
+
         for row in found {
             if let Some(entry) = find_by_hash(context, &row.value.token)? {
                 let token = TokenInfo::new(&entry, None, context.now);
                 tokens.extend(Some(token).filter(|token| filter.matches(token)));
             }
         }
-
-        if is_end {
-            return Ok(TokenPage { tokens, next: None });
-        }
-        if tokens.len() >= limit || scanned >= TOKENS_SCANNED_MAX {
-            let next = Some(last);
-            return Ok(TokenPage { tokens, next });
-        }
-
-        start = successor(&key_of::<Accessors>(&last));
     }
+
+    let next = scan.cursor().and_then(AccessorHash::from_slice);
+    Ok(TokenPage { tokens, next })
 }
 
 /// Returns the next tokens after `after` that can make requests, now or once their entity is
@@ -105,8 +102,9 @@ pub fn list(
 pub fn scan(
     permit: &Permit<'_, ListTokens>,
     after: Option<&TokenHash>,
+    stopwatch: Stopwatch<'_>,
 ) -> Result<(Vec<TokenInfo>, Option<TokenHash>), TokenError> {
-    let (entries, next) = valid_entries(permit.context, after)?;
+    let (entries, next) = valid_entries(permit.context, after, stopwatch)?;
 
     let tokens = entries
         .iter()
@@ -122,26 +120,33 @@ pub fn scan(
 pub(super) fn valid_entries(
     context: Context<'_>,
     after: Option<&TokenHash>,
+    stopwatch: Stopwatch<'_>,
 ) -> Result<(Vec<TokenEntry>, Option<TokenHash>), TokenError> {
-    let (mut start, end) = range_of::<Tokens>(&[]);
-    if let Some(after) = after {
-        start = successor(&key_of::<Tokens>(after));
-    }
-    let rows = context
-        .view
-        .peek_keys::<Tokens>((start, end.clone()), TOKENS_SCANNED_MAX)?;
-    let Some((last, _)) = rows.last() else {
-        return Ok((Vec::new(), None));
-    };
+    let mut scan = HashScan::new(after.map(TokenHash::as_bytes), stopwatch);
 
     let mut entries = Vec::new();
-    for (hash, _) in &rows {
-        entries.extend(find_by_hash(context, hash)?);
+    let (mut scanned, mut bytes) = (0, 0);
+    while scan.can_read() && scanned < TOKENS_SCANNED_MAX && bytes < PAGE_BYTES_MAX {
+        let capacity = TOKENS_SCANNED_MAX - scanned;
+        let rows =
+            scan.read::<Tokens, _>(|range| context.view.peek_sizes::<Tokens>(range, capacity))?;
+
+        // Large rows shorten a read, so only an empty one has reached the end of its range.
+        if rows.is_empty() {
+            scan.advance(None);
+        }
+
+        for (hash, size) in rows {
+            entries.extend(find_by_hash(context, &hash)?);
+            scan.advance(Some(hash.as_bytes()));
+
+            scanned += 1;
+            bytes += size;
+            if bytes >= PAGE_BYTES_MAX {
+                break;
+            }
+        }
     }
 
-    // Large rows shorten a page.
-    let rest = context
-        .view
-        .peek_keys::<Tokens>((successor(&key_of::<Tokens>(last)), end), 1)?;
-    Ok((entries, (!rest.is_empty()).then_some(*last)))
+    Ok((entries, scan.cursor().and_then(TokenHash::from_slice)))
 }

@@ -2363,7 +2363,8 @@ type CountTokensResponse struct {
 
 	// The groups of this page's tokens.
 	Groups []*TokenGroup `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
-	// The token for the next page, or empty if this is the last page.
+	// The token for the next page, or empty if this is the last page. Its 64 hexadecimal digits are a
+	// fraction: the share of all token hashes that the pages so far cover. "4000…" means 25%.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 }
 

@@ -67,8 +67,10 @@ type TokenServiceClient interface {
 	// `auth/token/revoke-entity`.
 	RevokeEntity(ctx context.Context, in *RevokeEntityRequest, opts ...grpc.CallOption) (*RevokeEntityResponse, error)
 	// Counts the valid service tokens by policies, entity and origin. Tokens of deleted entities are
-	// left out. Each page covers up to 1,000 tokens, so add up the equal groups of all pages. Requires
-	// `list` and `sudo` on `auth/token/accessors`.
+	// left out. Each page covers up to 1,000 tokens and may be empty. For exact counts, add up the
+	// equal groups of all pages. The first pages are a uniform sample, so for an estimate, stop early
+	// and divide by the share that `next_page_token` gives. Requires `list` and `sudo` on
+	// `auth/token/accessors`.
 	CountTokens(ctx context.Context, in *CountTokensRequest, opts ...grpc.CallOption) (*CountTokensResponse, error)
 	// Lists the valid tokens that match all of the request's filters. Batch tokens are not stored, so
 	// they are not listed. Results are paginated and unsorted. Each page examines a limited number of
@@ -351,8 +353,10 @@ type TokenServiceServer interface {
 	// `auth/token/revoke-entity`.
 	RevokeEntity(context.Context, *RevokeEntityRequest) (*RevokeEntityResponse, error)
 	// Counts the valid service tokens by policies, entity and origin. Tokens of deleted entities are
-	// left out. Each page covers up to 1,000 tokens, so add up the equal groups of all pages. Requires
-	// `list` and `sudo` on `auth/token/accessors`.
+	// left out. Each page covers up to 1,000 tokens and may be empty. For exact counts, add up the
+	// equal groups of all pages. The first pages are a uniform sample, so for an estimate, stop early
+	// and divide by the share that `next_page_token` gives. Requires `list` and `sudo` on
+	// `auth/token/accessors`.
 	CountTokens(context.Context, *CountTokensRequest) (*CountTokensResponse, error)
 	// Lists the valid tokens that match all of the request's filters. Batch tokens are not stored, so
 	// they are not listed. Results are paginated and unsorted. Each page examines a limited number of

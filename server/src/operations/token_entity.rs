@@ -10,6 +10,7 @@ use tenure_proto::v1;
 use super::{
     convert::{page_start, page_token},
     token_info::summary,
+    token_list::stopwatch,
 };
 use crate::{
     error::Error,
@@ -38,7 +39,10 @@ impl Call for v1::RevokeEntityRequest {
 
         let revocation = EntityRevocation::new(permit, &self.entity)?;
         let (txn, preview) = if self.dry_run {
-            (Txn::default(), revocation.preview(after.as_ref())?)
+            (
+                Txn::default(),
+                revocation.preview(after.as_ref(), &stopwatch())?,
+            )
         } else {
             (
                 revocation.revoke(&mut SystemRandom)?,

@@ -1,11 +1,14 @@
 //! The `TokenService` calls that list and count tokens.
 
+use std::time::Duration;
+
 use tenure_core::{
     barrier::{AccessorHash, TokenHash},
     token::{self, ListTokens, Permit, TokenFilter, TreePosition},
     types::{Accessor, PolicyName, UnixMillis},
 };
 use tenure_proto::v1;
+use tokio::time::Instant;
 
 use super::{
     convert::{page_rows, page_start, page_token},
@@ -35,7 +38,13 @@ impl Call for v1::ListAccessorsRequest {
         }
         let after = page_start(&self.page_token, AccessorHash::from_slice)?;
         let limit = page_rows(self.page_size);
-        let page = token::list(permit, &token_filter(self)?, after.as_ref(), limit)?;
+        let page = token::list(
+            permit,
+            &token_filter(self)?,
+            after.as_ref(),
+            limit,
+            &stopwatch(),
+        )?;
         Ok(Planned::read_only(v1::ListAccessorsResponse {
             tokens: page.tokens.into_iter().map(summary).collect(),
             next_page_token: page_token(page.next.as_ref().map(|next| next.as_bytes().as_slice())),
@@ -70,13 +79,19 @@ impl Call for v1::CountTokensRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let after = page_start(&self.page_token, TokenHash::from_slice)?;
-        let (tokens, next) = token::scan(permit, after.as_ref())?;
+        let (tokens, next) = token::scan(permit, after.as_ref(), &stopwatch())?;
 
         Ok(Planned::read_only(v1::CountTokensResponse {
             groups: groups(&tokens),
             next_page_token: page_token(next.as_ref().map(|next| next.as_bytes().as_slice())),
         }))
     }
+}
+
+/// Starts the stopwatch that limits one page of a scan.
+pub(super) fn stopwatch() -> impl Fn() -> Duration {
+    let started = Instant::now();
+    move || started.elapsed()
 }
 
 /// Returns a page of the tokens in one subtree.

@@ -8,7 +8,10 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
-use tenure_core::{state::DueKind, token::Revocations};
+use tenure_core::{
+    state::{CleanupQueue, DueKind, Store, StoreError},
+    token::Revocations,
+};
 
 /// Histogram bucket bounds, ranging from one cleanup step to an hour-long outage.
 const LATENESS_SECONDS: [f64; 12] = [
@@ -50,16 +53,22 @@ impl ExpirationMetrics {
         lateness.observe(late.as_secs_f64());
     }
 
-    /// Sets the number of revocations that still need cleanup.
+    /// Sets the number of revoked trees and lease prefixes that still need cleanup.
     pub(crate) fn set_pending(&self, set: &Revocations) {
-        let pending = [
-            ("tree", set.tombstones_len()),
-            ("prefix", set.prefixes_len()),
-        ];
-        for (kind, count) in pending {
-            let gauge = self.pending.get_or_create(&KindLabels { kind });
-            gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
-        }
+        self.set_pending_kind("tree", set.tombstones_len());
+        self.set_pending_kind("prefix", set.prefixes_len());
+    }
+
+    /// Sets the same for revoked source paths and entities, whose queue is on disk. Blocks.
+    pub(crate) fn read_pending(&self, store: &dyn Store) -> Result<(), StoreError> {
+        self.set_pending_kind("path", CleanupQueue::count_paths(store)?);
+        self.set_pending_kind("entity", CleanupQueue::has_entities(store)?.into());
+        Ok(())
+    }
+
+    fn set_pending_kind(&self, kind: &'static str, count: usize) {
+        let gauge = self.pending.get_or_create(&KindLabels { kind });
+        gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
     /// Sets the number of items in the cleanup retry queue.

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use tenure_apply::{Access, AccessReview, CodeRequired, SecondFactor};
+use tenure_apply::{Access, AccessReview, Cluster, CodeRequired, Error, SecondFactor};
 
 use super::{
     failure,
@@ -103,23 +103,8 @@ async fn review(command: ReviewCommand, context: &mut Context<'_>) -> Result<u8,
     output.format(context.env)?;
 
     let session = Session::open(session, context).await?;
-    let review = match &command {
-        ReviewCommand::Who(args) => {
-            let mount = args.mount.as_deref().unwrap_or_default().trim_matches('/');
-            let path = format!("{mount}/{}", args.path.trim_start_matches('/'));
-            tenure_apply::who(&session.cluster, &path).await
-        }
-        ReviewCommand::What(args) => match &args.accessor {
-            Some(accessor) => tenure_apply::what_token(&session.cluster, accessor).await,
-            None => {
-                tenure_apply::what(
-                    &session.cluster,
-                    args.principal.as_deref().unwrap_or_default(),
-                )
-                .await
-            }
-        },
-    };
+    let review = read_review(&command, &session.cluster);
+    let review = session.cluster.with_progress(review).await;
     session.close(context).await;
     let review = review.map_err(failure)?;
 
@@ -130,6 +115,25 @@ async fn review(command: ReviewCommand, context: &mut Context<'_>) -> Result<u8,
         context.console,
     )?;
     Ok(exit_code(review.incomplete.is_empty(), context))
+}
+
+async fn read_review(
+    command: &ReviewCommand,
+    cluster: &dyn Cluster,
+) -> Result<AccessReview, Error> {
+    match command {
+        ReviewCommand::Who(args) => {
+            let mount = args.mount.as_deref().unwrap_or_default().trim_matches('/');
+            let path = format!("{mount}/{}", args.path.trim_start_matches('/'));
+            tenure_apply::who(cluster, &path).await
+        }
+        ReviewCommand::What(args) => match &args.accessor {
+            Some(accessor) => tenure_apply::what_token(cluster, accessor).await,
+            None => {
+                tenure_apply::what(cluster, args.principal.as_deref().unwrap_or_default()).await
+            }
+        },
+    }
 }
 
 /// Returns the exit code of a report. Standard output may be redirected, so a failure is also

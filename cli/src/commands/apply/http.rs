@@ -3,17 +3,25 @@
 use std::time::{Duration, Instant};
 
 use tenure_apply::{BoxFuture, Cluster, Method, Request, Response};
-use tenure_client::Secret;
+use tenure_client::{Secret, scanned_share};
 use tenure_outbound::{api_transport::ApiTransport, https::Delivery};
 
-use crate::{connection::ConnectionArgs, env::Env, failure::Failure};
+use crate::{
+    connection::ConnectionArgs,
+    env::Env,
+    failure::Failure,
+    progress::{Counter, Progress, Unit},
+};
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request is retried while the cluster is unavailable or limits the rate.
 const RETRY_WINDOW: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-pub(super) struct HttpCluster(ApiTransport);
+pub(super) struct HttpCluster {
+    transport: ApiTransport,
+    scanned_tokens: Counter,
+}
 
 impl HttpCluster {
     pub fn new(connection: &ConnectionArgs, env: &Env) -> Result<Self, Failure> {
@@ -21,7 +29,18 @@ impl HttpCluster {
         connection
             .tls(env)
             .http_transport("the client", &addresses)
-            .map(Self)
+            .map(|transport| Self {
+                transport,
+                scanned_tokens: Counter::default(),
+            })
+    }
+
+    /// Awaits a task that reads this cluster, and shows the progress of its token scan meanwhile.
+    pub async fn with_progress<F: Future>(&self, task: F) -> F::Output {
+        let counter = self.scanned_tokens.clone();
+        let _progress =
+            Progress::with_counter("Reading the cluster", Unit::Scan("tokens"), counter);
+        task.await
     }
 
     pub fn set_token(&mut self, token: Option<&Secret>) -> Result<(), Failure> {
@@ -29,14 +48,14 @@ impl HttpCluster {
             return Ok(());
         };
 
-        self.0
+        self.transport
             .add_token(token.expose())
             .map_err(|problem| Failure::local(format!("Error: {problem}")))
     }
 
     /// Selects the first node that is unsealed.
     pub async fn find_unsealed_node(&self) -> Result<(), Failure> {
-        match self.0.find_unsealed_node(STATUS_TIMEOUT).await {
+        match self.transport.find_unsealed_node(STATUS_TIMEOUT).await {
             Ok(_) => Ok(()),
             Err(problem) => Err(Failure::local(format!("Error connecting: {problem}"))),
         }
@@ -53,7 +72,7 @@ impl HttpCluster {
 
         let started = Instant::now();
         loop {
-            let attempt = self.0.attempt().ok_or("no server address")?;
+            let attempt = self.transport.attempt().ok_or("no server address")?;
             let result = attempt
                 .send(request.method.http_name(), &target, &request.body, delivery)
                 .await;
@@ -76,5 +95,10 @@ impl HttpCluster {
 impl Cluster for HttpCluster {
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, String>> {
         Box::pin(self.send_with_retries(request))
+    }
+
+    fn report_token_page(&self, tokens: u64, next_page_token: &str) {
+        self.scanned_tokens
+            .add_page(tokens, scanned_share(next_page_token));
     }
 }

@@ -130,7 +130,8 @@ pub(crate) async fn plan(args: PlanArgs, context: &mut Context<'_>) -> Result<u8
     }
 
     let session = Session::open(&args.session, context).await?;
-    let plan = tenure_apply::plan(&config, &session.cluster, &options).await;
+    let plan = tenure_apply::plan(&config, &session.cluster, &options);
+    let plan = session.cluster.with_progress(plan).await;
     session.close(context).await;
     let plan = plan.map_err(failure)?;
 
@@ -154,9 +155,8 @@ pub(crate) async fn apply(args: ApplyArgs, context: &mut Context<'_>) -> Result<
     let session = Session::open(&args.session, context).await?;
 
     let result = async {
-        let plan = tenure_apply::plan(&config, &session.cluster, &options)
-            .await
-            .map_err(failure)?;
+        let plan = tenure_apply::plan(&config, &session.cluster, &options);
+        let plan = session.cluster.with_progress(plan).await.map_err(failure)?;
         print(context, &plan.to_string())?;
         if plan.is_empty() {
             return Ok(code::OK);

@@ -157,7 +157,8 @@ pub(super) async fn unused(args: &UnusedArgs, context: &mut Context<'_>) -> Resu
     args.output.format(context.env)?;
 
     let session = Session::open(&args.session, context).await?;
-    let grants = Grants::read(&session.cluster).await;
+    let grants = Grants::read(&session.cluster);
+    let grants = session.cluster.with_progress(grants).await;
     session.close(context).await;
 
     let grants = grants.map_err(failure)?;

@@ -7,13 +7,16 @@ use super::super::common::{CommonArgs, Context, trim_slashes};
 use crate::{
     failure::{Failure, code},
     output::{lease_count_report, print_warnings},
-    progress,
+    progress::{Progress, Unit},
 };
+
+const TOKENS_LEFT_OUT: &str = "\nThis count leaves out tokens. To count them, use \
+     `tenure token count`, or the prefix auth/.";
 
 /// Flags of `tenure lease count`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct CountArgs {
-    /// Path prefix of the leases. Default: all leases
+    /// Path prefix of the leases. Default: all leases except those of tokens, which are under auth/
     #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
     prefix: String,
 
@@ -49,12 +52,16 @@ pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8
         Some(GroupBy::Role) => CountLeasesBy::Role,
     };
 
-    let mut total = progress::wait(
-        "Counting leases",
-        client.count_leases_with_response(trim_slashes(&args.prefix), group_by),
-    )
-    .await
-    .map_err(|error| Failure::call("counting leases", &error))?;
+    let prefix = trim_slashes(&args.prefix);
+    let progress = Progress::start("Counting", Unit::Scan("leases"));
+    let mut total = client
+        .count_leases_with_progress(prefix, group_by, |found| {
+            progress.counter().add_page(found, None);
+        })
+        .await
+        .map_err(|error| Failure::call("counting leases", &error))?;
+    drop(progress);
+
     total.groups.truncate(args.top);
 
     print_warnings(&total.warnings, context.console);
@@ -63,5 +70,9 @@ pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8
         context.env,
         context.console,
     )?;
+    if prefix.is_empty() {
+        context.console.error(TOKENS_LEFT_OUT);
+    }
+
     Ok(code::OK)
 }

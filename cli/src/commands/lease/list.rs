@@ -40,7 +40,7 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
     let mut leases = Vec::new();
     let mut page_token = String::new();
     let mut warnings = Vec::new();
-    let progress = Progress::start("Listing leases", Unit::Rows);
+    let progress = Progress::start("Listing", Unit::Scan("leases"));
     let is_truncated = loop {
         let prefix = trim_slashes(&args.prefix);
         let page = if args.readable {
@@ -54,7 +54,7 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
         if page_token.is_empty() {
             warnings = page.warnings;
         }
-        progress.counter().add(page.leases.len());
+        progress.counter().add_page(page.leases.len() as u64, None);
         leases.extend(page.leases);
 
         page_token = page.next_page_token;

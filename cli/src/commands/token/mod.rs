@@ -2,6 +2,7 @@
 
 mod argument;
 mod capabilities;
+mod count;
 mod create;
 pub(super) mod http_request;
 mod list;
@@ -10,6 +11,7 @@ mod renew;
 mod revoke;
 mod revoke_entity;
 mod role;
+mod tally;
 mod tree;
 
 use clap::Subcommand;
@@ -33,6 +35,9 @@ pub(crate) enum TokenCommand {
     Revoke(revoke::RevokeArgs),
     /// List the cluster's tokens with their origin, policies and TTL
     List(list::ListArgs),
+    /// Count the valid tokens, by path, role or entity
+    #[command(after_help = count::HELP)]
+    Count(count::CountArgs),
     /// Print tokens as a tree of parents and children
     Tree(tree::TreeArgs),
     /// Write, read, list and delete token roles
@@ -55,6 +60,7 @@ pub(crate) async fn run(command: TokenCommand, context: &mut Context<'_>) -> Res
         TokenCommand::Renew(args) => renew::run(args, context).await,
         TokenCommand::Revoke(args) => revoke::run(args, context).await,
         TokenCommand::List(args) => list::run(args, context).await,
+        TokenCommand::Count(args) => count::run(args, context).await,
         TokenCommand::Tree(args) => tree::run(args, context).await,
         TokenCommand::Role(command) => role::run(command, context).await,
         TokenCommand::Capabilities(args) => capabilities::run(args, context).await,

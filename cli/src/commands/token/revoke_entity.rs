@@ -4,11 +4,13 @@ use serde_json::{Value, json};
 use tenure_client::{
     Client,
     proto::{RevokeEntityRequest, RevokeEntityResponse},
+    scanned_share,
 };
 
 use crate::{
     failure::Failure,
     output::{Report, tokens_report},
+    progress::{Progress, Unit},
 };
 
 const OLDER_SERVER: &str = "earlier entities cannot be known, because the server's release does not \
@@ -21,6 +23,9 @@ pub(super) async fn run(
     entity: &str,
     dry_run: bool,
 ) -> Result<Report<Value>, Failure> {
+    let label = if dry_run { "Searching" } else { "Revoking" };
+    let progress = Progress::start(label, Unit::Scan("tokens"));
+
     let send = async |page_token| {
         let request = RevokeEntityRequest {
             entity: entity.to_owned(),
@@ -30,6 +35,10 @@ pub(super) async fn run(
         client
             .revoke_entity(request)
             .await
+            .inspect(|page| {
+                let share = scanned_share(&page.next_page_token);
+                progress.counter().add_page(page.tokens.len() as u64, share);
+            })
             .map_err(|error| Failure::call("revoking the entity's tokens", &error))
     };
 

@@ -6,7 +6,10 @@ use std::{
 };
 
 use clap::Args;
-use tenure_client::proto::{ListAccessorsRequest, TokenSummary};
+use tenure_client::{
+    proto::{ListAccessorsRequest, TokenSummary},
+    scanned_share,
+};
 
 use super::super::common::{CommonArgs, Context};
 use crate::{
@@ -42,13 +45,15 @@ pub(crate) async fn run(args: TreeArgs, context: &mut Context<'_>) -> Result<u8,
     };
 
     let mut tokens = Vec::new();
-    let progress = Progress::start("Listing tokens", Unit::Rows);
+    let progress = Progress::start("Listing", Unit::Scan("tokens"));
     let is_truncated = loop {
         let page = client
             .list_tokens(request.clone())
             .await
             .map_err(|error| Failure::call("listing tokens", &error))?;
-        progress.counter().add(page.tokens.len());
+
+        let share = scanned_share(&page.next_page_token).filter(|_| request.ancestor.is_empty());
+        progress.counter().add_page(page.tokens.len() as u64, share);
         tokens.extend(page.tokens);
 
         request.page_token = page.next_page_token;

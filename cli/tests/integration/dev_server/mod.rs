@@ -1,6 +1,7 @@
 //! Runs the binary against its own dev server, for behaviour that depends on the real API.
 
 mod apply;
+mod counting;
 mod dry_run;
 mod exposure;
 mod files;

@@ -42,7 +42,9 @@ impl TestCluster {
         let mut after = None;
         loop {
             let page = self
-                .read(|context| find(context, caller, entity)?.preview(after.as_ref()))
+                .read(|context| {
+                    find(context, caller, entity)?.preview(after.as_ref(), &Default::default)
+                })
                 .unwrap();
             count += page.tokens.len();
             after = page.next;

@@ -1210,7 +1210,7 @@ fn listing_filters_are_exact() {
                     .read(|context| {
                         let caller = identify(context, &root)?;
                         let permit = authorize(context, &caller, ListTokens)?;
-                        list(&permit, &filter, after.as_ref(), limit)
+                        list(&permit, &filter, after.as_ref(), limit, &Default::default)
                     })
                     .unwrap();
                 assert!(page.tokens.len() <= limit);

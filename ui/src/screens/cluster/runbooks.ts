@@ -57,6 +57,11 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "Save a snapshot from a node that does not report the problem.",
     "If the node is active, make it step down. Then replace it on a healthy disk, one node at a time.",
   ),
+  storage_write_stall: runbook(
+    "Storage is delaying writes",
+    "monitoring.md#flushes-and-compactions",
+    "Check the disk's throughput and the node's CPU limit, or reduce the write rate.",
+  ),
   replication_lag: runbook(
     "Replication is lagging",
     "monitoring.md#problems",

@@ -6,11 +6,13 @@ import { Loading } from "../../components/states";
 import { cli } from "../../lib/command";
 import { useDraft } from "../../lib/drafts";
 import { href, type Route } from "../../lib/router";
+import { TokenCounts } from "./counts";
 import { CREATE_PATH, CreateToken } from "./create";
 import { TokenDetail } from "./detail";
 import { useLiveTokens } from "./live";
 import { LookUpButton } from "./lookup";
 import { LIST_PATH } from "./model";
+import { GROUPINGS } from "./tally";
 import { TokenTree } from "./tree";
 
 function AllTokens({ policy, canCreate }: { policy?: string; canCreate: boolean }) {
@@ -29,6 +31,7 @@ function AllTokens({ policy, canCreate }: { policy?: string; canCreate: boolean 
       ]}
       actions={
         <>
+          <Button href={href("tokens", "", { by: "path" })}>Count tokens</Button>
           <LookUpButton />
           {canCreate && (
             <Button variant="primary" icon="plus" onClick={() => setCreating(true)}>
@@ -50,5 +53,8 @@ export function Tokens({ route }: { route: Route }) {
   if (!can.ready) return <Loading />;
   if (!can(LIST_PATH, "sudo"))
     return <TokenDetail description="Listing other tokens requires list and sudo on auth/token/accessors." />;
+
+  const by = GROUPINGS.find((each) => each === route.query.get("by"));
+  if (by) return <TokenCounts by={by} />;
   return <AllTokens policy={route.query.get("policy") ?? undefined} canCreate={can(CREATE_PATH, "update")} />;
 }

@@ -178,7 +178,7 @@ export function TokenTree({ live }: { live: LiveTokens }) {
             {truncated && (
               <Notice tone="warning">
                 Only {plural(MAX_TOKENS, "token")} are shown and searched. To narrow the list, open a token, or a
-                policy's tokens.
+                policy's tokens. To find their source, use Count tokens.
               </Notice>
             )}
             {matches && !pending && unnamed > 0 && (

@@ -1,0 +1,172 @@
+//! `tenure token count`. Tokens are stored in the order of their hashes, so the first pages of
+//! `CountTokens` are a uniform sample. Cleanup does not bias it, because it deletes no valid token.
+
+use std::time::Duration;
+
+use clap::Args;
+use tenure_client::{Code, Error, proto::CountTokensResponse, scanned_share};
+use tokio::time::{Instant, timeout_at};
+
+use super::{
+    super::common::{CommonArgs, Context},
+    tally::{GroupBy, Tally},
+};
+use crate::{
+    failure::{Failure, code},
+    progress::{Progress, Unit},
+};
+
+/// A sample is complete once it has more tokens than this. The console has the same limits.
+const SAMPLE_TOKENS: u64 = 20_000;
+/// A sample is also complete after this time, because revoked tokens can outnumber the valid ones.
+const SAMPLE_TIME: Duration = Duration::from_secs(3);
+
+pub(super) const HELP: &str = "Above 20,000 tokens, or if counting takes more than 3 seconds, the \
+     result is an estimate from a uniform sample, which can miss small groups. Batch tokens are not \
+     stored, so they are not counted. Requires list and sudo on auth/token/accessors.";
+
+/// Flags of `tenure token count`.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct CountArgs {
+    /// Also print counts per group, largest first
+    #[arg(long, value_enum, value_name = "path|role|entity")]
+    by: Option<GroupBy>,
+
+    /// Number of groups to print with -by
+    #[arg(long, default_value_t = 10, requires = "by")]
+    top: usize,
+
+    /// Count every token instead of a sample. Millions of tokens take minutes
+    #[arg(long)]
+    exact: bool,
+
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
+    let output = &args.common.output;
+    output.format(context.env)?;
+    let client = context.client(&args.common)?;
+
+    let tally = count(args.by, args.exact, async |page_token: String| {
+        client.count_tokens(&page_token).await
+    })
+    .await
+    .map_err(|error| failure(&error))?;
+
+    let report = tally.report(args.top, client.last_request_id());
+    output.show(&report, context.env, context.console)?;
+    context.console.error(&tally.notes(args.top));
+    Ok(code::OK)
+}
+
+/// Adds up all pages, or without `exact`, those of a sample.
+async fn count(
+    by: Option<GroupBy>,
+    exact: bool,
+    read_page: impl AsyncFn(String) -> Result<CountTokensResponse, Error>,
+) -> Result<Tally, Error> {
+    let progress = Progress::start("Counting", Unit::Scan("tokens"));
+    let deadline = Instant::now() + SAMPLE_TIME;
+    let mut tally = Tally::new(by);
+    let mut page = read_page(String::new()).await?;
+
+    loop {
+        let share = scanned_share(&page.next_page_token);
+        progress.counter().add_page(tally.add(page.groups), share);
+        if page.next_page_token.is_empty() {
+            return Ok(tally);
+        }
+
+        let next = read_page(page.next_page_token);
+        page = match share.filter(|_| !exact) {
+            None => next.await?,
+            Some(share) if tally.counted() > SAMPLE_TOKENS => return Ok(tally.into_sample(share)),
+            Some(share) => match timeout_at(deadline, next).await {
+                Ok(page) => page?,
+                Err(_) => return Ok(tally.into_sample(share)),
+            },
+        };
+    }
+}
+
+fn failure(error: &Error) -> Failure {
+    let failure = Failure::call("counting tokens", error);
+    if error.code() != Code::Unimplemented {
+        return failure;
+    }
+
+    failure.with_note(
+        "This command requires Tenure 0.5.0 or later on the server. With an older one, use \
+         `tenure lease count -by=path auth/`.",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Map, Value};
+    use tenure_client::proto::TokenGroup;
+
+    use super::*;
+
+    /// Counts 256 equal pages. Each has `tokens` tokens, and takes `page_ms`.
+    async fn count_pages(exact: bool, tokens: u32, page_ms: u64) -> Map<String, Value> {
+        let tally = count(Some(GroupBy::Path), exact, async |page_token: String| {
+            tokio::time::sleep(Duration::from_millis(page_ms)).await;
+
+            let previous = page_token.get(..2);
+            let page = previous.map_or(0, |hex| u8::from_str_radix(hex, 16).unwrap() + 1);
+            Ok(CountTokensResponse {
+                groups: vec![TokenGroup {
+                    count: tokens,
+                    ..TokenGroup::default()
+                }],
+                next_page_token: match page {
+                    u8::MAX => String::new(),
+                    page => format!("{page:02x}{}", "f".repeat(62)),
+                },
+            })
+        });
+
+        tally.await.unwrap().report(10, None).fields
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn small_table_is_counted_exactly() {
+        let result = count_pages(false, 78, 1).await;
+
+        assert_eq!(result["estimated"], false);
+        assert_eq!(result["token_count"], 78 * 256);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_table_is_sampled_and_scaled() {
+        let result = count_pages(false, 1_000, 1).await;
+
+        assert_eq!(result["estimated"], true);
+        assert_eq!(result["sample_size"], 21_000);
+        assert_eq!(result["token_count"], 256_000);
+        assert_eq!(result["groups"][0]["token_count"], 256_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_table_is_sampled_in_time() {
+        for tokens in [0, 2] {
+            let started = Instant::now();
+            let result = count_pages(false, tokens, 2_900).await;
+
+            assert!(started.elapsed() < Duration::from_secs(4));
+            assert_eq!(result["estimated"], true);
+            assert_eq!(result["token_count"], tokens * 256);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn exact_count_has_no_limits() {
+        let result = count_pages(true, 1_000, 2_900).await;
+
+        assert_eq!(result["estimated"], false);
+        assert_eq!(result["token_count"], 256_000);
+    }
+}
