@@ -164,6 +164,18 @@ groups:
         annotations:
           summary: "The lease count quota {{ $labels.name }} of {{ $labels.job }} is at least 90% full."
           runbook: docs/operations/runbooks.md#tenureleasequotanearlyfull
+      # Needs no quota. The nodes are combined first, so that one that catches up does not count.
+      - alert: TenureTokensGrowing
+        expr: |
+          (max by (namespace, job) (tenure_tokens)
+            - min_over_time((max by (namespace, job) (tenure_tokens))[1h:1m]) > 50000)
+          or (max by (namespace, job) (tenure_tokens)
+            - min_over_time((max by (namespace, job) (tenure_tokens))[1d:10m]) > 200000)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has gained {{ $value | humanize }} stored tokens."
+          runbook: docs/operations/runbooks.md#tenuretokensgrowing
       # Every problem that has no alert of its own.
       - alert: TenureProblem
         expr: |

@@ -386,6 +386,38 @@ tests:
       - {alertname: TenureLeaseQuotaNearlyFull, eval_time: 26m}
   - interval: 1m
     input_series:
+      - series: tenure_tokens{job="tenure",instance="a"}
+        values: 1000x4 31000+30000x19 1000x20
+      # A large, steady cluster in which a new node catches up.
+      - series: tenure_tokens{job="steady",instance="a"}
+        values: 5000000+100x45
+      - series: tenure_tokens{job="steady",instance="b"}
+        values: 0 0 5000000x43
+    alert_rule_test:
+      - {alertname: TenureTokensGrowing, eval_time: 7m}
+      - alertname: TenureTokensGrowing
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: tenure, severity: warning}
+            exp_annotations:
+              summary: tenure has gained 120k stored tokens.
+              runbook: docs/operations/runbooks.md#tenuretokensgrowing
+      - {alertname: TenureTokensGrowing, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: tenure_tokens{job="tenure",instance="a"}
+        values: 0+600x340
+    alert_rule_test:
+      - {alertname: TenureTokensGrowing, eval_time: 335m}
+      - alertname: TenureTokensGrowing
+        eval_time: 340m
+        exp_alerts:
+          - exp_labels: {job: tenure, severity: warning}
+            exp_annotations:
+              summary: tenure has gained 204k stored tokens.
+              runbook: docs/operations/runbooks.md#tenuretokensgrowing
+  - interval: 1m
+    input_series:
       - series: tenure_problem{job="tenure",instance="a",kind="clock_skew"}
         values: 0x4 1x19 0x20
       - series: tenure_problem{job="tenure",instance="a",kind="dead_voter"}
