@@ -84,7 +84,7 @@ pub const PEER_HANDSHAKES_MAX: usize = 1_024;
 pub const PEER_NON_MEMBER_CONNECTIONS_MAX: usize = 128;
 /// A connection is closed if its key is still not in the membership after this long.
 pub const PEER_NON_MEMBER_AGE_MS: u64 = 60_000;
-/// Maximum connections per member. A member uses four, and a few more while it reconnects.
+/// Maximum connections per member. A member uses five, and a few more while it reconnects.
 pub const PEER_MEMBER_CONNECTIONS_MAX: usize = 32;
 /// Maximum concurrent streams on one peer connection.
 pub const PEER_STREAMS_MAX: u32 = 4_096;

@@ -4,6 +4,7 @@
 //! Concurrent reads share one round of confirmation. A read only joins a round that starts after
 //! it, so its confirmation is never stale.
 
+mod client;
 mod confirm;
 
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
+pub use self::client::ReadIndexClient;
 use self::confirm::ReadConfirmer;
 use crate::{
     clock::ClusterClock,
@@ -96,6 +98,8 @@ impl ReadBatcher {
         let (queue, mut waiting) = mpsc::unbounded_channel::<Waiter>();
 
         runtime.spawn(async move {
+            let mut client = ReadIndexClient::new(confirmer.peers.clone());
+
             while let Some(first) = waiting.recv().await {
                 // A round costs far more than a read, so let the requests that are ready to run
                 // join this one.
@@ -110,7 +114,9 @@ impl ReadBatcher {
                 }
 
                 let result = match round {
-                    Round::Local(consistency) => confirmer.read_point(consistency).await,
+                    Round::Local(consistency) => {
+                        confirmer.read_point(consistency, &mut client).await
+                    }
                     Round::ForMembers => confirmer.confirm_as_leader(Consistency::Quorum).await,
                 };
                 for waiter in batch {
@@ -174,7 +180,7 @@ impl Reads {
     }
 
     /// Confirms another member's reads on the leader. `vote` is the member's durable vote after they
-    /// began. This never relies on the leader's lease.
+    /// began, and `active_term` is as in [`Self::read`]. This never relies on the leader's lease.
     ///
     /// # Errors
     /// Fails if this node is not the leader or cannot reach a quorum.
@@ -182,7 +188,21 @@ impl Reads {
         &self,
         member: NodeId,
         vote: Option<Vote>,
+        active_term: Option<u64>,
     ) -> Result<ReadPoint, ReadError> {
+        // The proof is that of `confirm_with_vote`: both votes are still in this term. The lease
+        // path checks this node's vote, and finds the index without waking openraft's task.
+        if let Some(term) = active_term
+            && vote.is_some_and(|vote| vote.leader_id.term == term)
+            && let Some(point) = self
+                .confirmer
+                .confirm_by_lease(term, self.state.applied().index)
+            && self.confirmer.is_quorum_with(member)
+        {
+            reached("member's read confirmed without openraft");
+            return Ok(point);
+        }
+
         if let Some(vote) = vote
             && let Some(result) = self.confirmer.confirm_with_vote(member, vote).await
         {

@@ -324,19 +324,19 @@ impl Node {
             return Err(ReadError::NoLeader);
         }
         let began = (consistency == Consistency::Quorum).then(|| core.clock.boottime());
-        // An activation can complete just after a transfer has begun.
-        let active_term = self
-            .shared
-            .active
-            .load()
-            .as_ref()
-            .map(|active| active.term)
-            .filter(|_| !self.shared.transferring.load(Ordering::Acquire));
+        let active_term = self.lease_term();
         let read = core.reads.read(consistency, active_term, deadline).await?;
         if let Some(began) = began {
             self.shared.quorum.record_confirmed_read(began);
         }
         Ok(read)
+    }
+
+    /// Returns the term in which this node is active, unless it has begun to transfer leadership.
+    fn lease_term(&self) -> Option<u64> {
+        let term = self.shared.active.load().as_ref().map(|active| active.term);
+        // An activation can complete just after a transfer has begun.
+        term.filter(|_| !self.shared.transferring.load(Ordering::Acquire))
     }
 
     /// Returns whether the local state includes every write acknowledged before the call, because a

@@ -89,7 +89,7 @@ impl PeerHandler for Node {
         let is_known = core.clock.is_known();
         let point = core
             .reads
-            .confirm_for_member(from, vote)
+            .confirm_for_member(from, vote, self.lease_term())
             .await
             .map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(wire::ReadIndexResponse {

@@ -4,7 +4,7 @@
 
 use std::{pin::Pin, sync::Arc};
 
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use openraft::{async_runtime::WatchReceiver, raft::AppendEntriesRequest};
 use tenure_proto::internal::{
     AppendRequest, AppendResponse, HandOverRequest, HandOverResponse, PeerStatusRequest,
@@ -198,6 +198,26 @@ fn accepted_requests(
     })
 }
 
+/// Serves one ReadIndex request.
+async fn confirm_reads(
+    handler: Arc<dyn PeerHandler>,
+    caller: CallingMember,
+    request: ReadIndexRequest,
+) -> Result<ReadIndexResponse, Status> {
+    // The guard checks a stream only when it opens.
+    caller.check()?;
+    if handler.is_fenced() {
+        return Err(Status::unavailable("the target node is fenced"));
+    }
+
+    let vote = request.vote.as_ref().map(vote_from_proto);
+    let response = handler.read_index(caller.node_id, vote).await?;
+
+    let progress = caller.peers.progress();
+    progress.need_commit(caller.node_id, response.index);
+    Ok(response)
+}
+
 #[tonic::async_trait]
 impl RaftService for Service {
     type AppendStream = Pin<Box<dyn Stream<Item = Result<AppendResponse, Status>> + Send>>;
@@ -315,11 +335,24 @@ impl RaftService for Service {
         &self,
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexResponse>, Status> {
-        let from = self.caller(request.extensions())?.node_id;
-        let vote = request.get_ref().vote.as_ref().map(vote_from_proto);
-        let response = self.handler.read_index(from, vote).await?;
-        self.peers.progress().need_commit(from, response.index);
-        Ok(Response::new(response))
+        let caller = self.caller(request.extensions())?;
+        let response = confirm_reads(Arc::clone(&self.handler), caller, request.into_inner());
+        response.await.map(Response::new)
+    }
+
+    type ReadIndexStreamStream = stream::BoxStream<'static, Result<ReadIndexResponse, Status>>;
+
+    async fn read_index_stream(
+        &self,
+        request: Request<Streaming<ReadIndexRequest>>,
+    ) -> Result<Response<Self::ReadIndexStreamStream>, Status> {
+        let caller = self.caller(request.extensions())?;
+        let handler = Arc::clone(&self.handler);
+
+        let responses = request
+            .into_inner()
+            .and_then(move |request| confirm_reads(Arc::clone(&handler), caller.clone(), request));
+        Ok(Response::new(responses.boxed()))
     }
 
     async fn status(

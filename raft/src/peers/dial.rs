@@ -23,6 +23,8 @@ pub(crate) enum TrafficClass {
     Calls,
     /// Client requests that a standby forwards.
     Forward,
+    /// A standby's stream of ReadIndex requests.
+    Reads,
     /// Log replication.
     Log,
     /// Snapshots.
@@ -72,9 +74,10 @@ pub(super) fn lazy_channel(
 ) -> Channel {
     let keepalive_timeout_ms = match traffic_class {
         TrafficClass::Calls => limits::PEER_KEEPALIVE_TIMEOUT_MS,
-        TrafficClass::Forward | TrafficClass::Log | TrafficClass::Snapshot => {
-            limits::PEER_BULK_KEEPALIVE_TIMEOUT_MS
-        }
+        TrafficClass::Forward
+        | TrafficClass::Reads
+        | TrafficClass::Log
+        | TrafficClass::Snapshot => limits::PEER_BULK_KEEPALIVE_TIMEOUT_MS,
     };
     Endpoint::from_static(ORIGIN)
         .http2_keep_alive_interval(Duration::from_millis(limits::PEER_KEEPALIVE_INTERVAL_MS))

@@ -297,7 +297,7 @@ impl Peers {
             .shared
             .runtime
             .get()
-            .filter(|_| traffic_class != TrafficClass::Forward)
+            .filter(|_| !matches!(traffic_class, TrafficClass::Forward | TrafficClass::Reads))
             .map(Handle::enter);
         let channel = InterceptedService::new(
             dial::lazy_channel(target, config, traffic_class),

@@ -11,7 +11,7 @@ use tenure_platform::{clock::total_suspend_time, reached};
 use tenure_proto::internal::ReadIndexRequest;
 use tokio::time::Instant;
 
-use super::{Consistency, ReadError, ReadPoint};
+use super::{Consistency, ReadError, ReadIndexClient, ReadPoint};
 use crate::{
     clock::ClusterClock,
     codec::vote_to_proto,
@@ -62,23 +62,27 @@ impl SuspendWatch {
 const SUSPEND_TOLERANCE: Duration = Duration::from_millis(5);
 
 impl ReadConfirmer {
-    pub async fn read_point(&self, consistency: Consistency) -> Result<ReadPoint, ReadError> {
+    pub async fn read_point(
+        &self,
+        consistency: Consistency,
+        client: &mut ReadIndexClient,
+    ) -> Result<ReadPoint, ReadError> {
         let leader = self.raft.server_metrics().borrow_watched().current_leader;
         match leader {
             None => Err(ReadError::NoLeader),
             Some(id) if id == *self.raft.node_id() => self.confirm_as_leader(consistency).await,
-            Some(id) => self.request_read_index(id).await,
+            Some(id) => self.request_read_index(id, client).await,
         }
     }
 
-    async fn request_read_index(&self, leader: u64) -> Result<ReadPoint, ReadError> {
+    async fn request_read_index(
+        &self,
+        leader: u64,
+        client: &mut ReadIndexClient,
+    ) -> Result<ReadPoint, ReadError> {
         let request = ReadIndexRequest {
             vote: self.log.vote().as_ref().map(vote_to_proto),
         };
-        let mut client = self
-            .peers
-            .raft_client(leader)
-            .map_err(|_| ReadError::NoLeader)?;
 
         let mut metrics = self.raft.server_metrics();
         let leader_changed = async {
@@ -88,26 +92,21 @@ impl ReadConfirmer {
                 }
             }
         };
-        let result = tokio::select! {
+        let response = tokio::select! {
             biased;
-            result = tokio::time::timeout(self.timeout(), client.read_index(request)) => result,
+            response = client.request(leader, request, self.timeout()) => response,
             // A leader that hangs must not delay the reads that its successor can confirm.
-            () = leader_changed => return Err(ReadError::NoLeader),
+            () = leader_changed => None,
         };
+        let response = response.ok_or(ReadError::NoLeader)?;
 
-        match result {
-            Ok(Ok(response)) => {
-                let response = response.into_inner();
-                if let Some(time_ms) = response.time_ms {
-                    self.clock.sync_with_leader(time_ms);
-                }
-                Ok(ReadPoint {
-                    index: response.index,
-                    time_ms: self.clock.now_ms(),
-                })
-            }
-            Ok(Err(_)) | Err(_) => Err(ReadError::NoLeader),
+        if let Some(time_ms) = response.time_ms {
+            self.clock.sync_with_leader(time_ms);
         }
+        Ok(ReadPoint {
+            index: response.index,
+            time_ms: self.clock.now_ms(),
+        })
     }
 
     /// Returns how long a round waits for a quorum.
@@ -171,9 +170,7 @@ impl ReadConfirmer {
         member: NodeId,
         vote: Vote,
     ) -> Option<Result<ReadPoint, ReadError>> {
-        let pair = [member, *self.raft.node_id()];
-        let pair_is_quorum = || is_quorum(self.membership().membership(), |id| pair.contains(&id));
-        if !pair_is_quorum() {
+        if !self.is_quorum_with(member) {
             return None;
         }
 
@@ -185,13 +182,19 @@ impl ReadConfirmer {
         };
 
         let is_same_term = read_log_id.committed_leader_id().term == vote.leader_id.term;
-        (is_same_term && pair_is_quorum()).then(|| {
+        (is_same_term && self.is_quorum_with(member)).then(|| {
             reached("read confirmed by a member's vote");
             Ok(ReadPoint {
                 index: read_log_id.index(),
                 time_ms: self.clock.now_ms(),
             })
         })
+    }
+
+    /// Returns whether this node and `member` are a quorum.
+    pub fn is_quorum_with(&self, member: NodeId) -> bool {
+        let pair = [member, *self.raft.node_id()];
+        is_quorum(self.membership().membership(), |id| pair.contains(&id))
     }
 
     fn membership(&self) -> Arc<StoredMembership> {

@@ -87,6 +87,14 @@ async fn call_all(mut client: RaftServiceClient<PeerChannel>) -> Vec<(&'static s
                 .and_then(code),
         ),
         (
+            "ReadIndexStream",
+            client
+                .read_index_stream(tokio_stream::empty())
+                .await
+                .err()
+                .and_then(code),
+        ),
+        (
             "Status",
             client
                 .status(PeerStatusRequest::default())
@@ -141,7 +149,7 @@ async fn non_member_can_call_only_the_join_service() {
     for (method, code) in call_all(non_member.peers.raft_client(2).unwrap()).await {
         assert_eq!(code, Some(Code::PermissionDenied), "{method}");
     }
-    assert_eq!(*rejections.borrow(), 8);
+    assert_eq!(*rejections.borrow(), 9);
 
     let channel = non_member.peers.channel(2).unwrap();
     let mut join = JoinServiceClient::new(channel);

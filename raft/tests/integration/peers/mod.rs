@@ -2,5 +2,6 @@
 
 mod access;
 mod cluster;
+mod read_index;
 mod support;
 mod transport;

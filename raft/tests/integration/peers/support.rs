@@ -103,6 +103,9 @@ pub struct Handler {
     pub disk_stalled: AtomicBool,
     /// Increases with each call or stream.
     pub raft_lookups: AtomicUsize,
+    /// Increases with each call or stream that the guard admits.
+    pub cluster_lookups: AtomicUsize,
+    pub is_fenced: AtomicBool,
     pub joins: Mutex<Vec<(Bytes, Option<NodeId>)>>,
 }
 
@@ -118,7 +121,12 @@ impl PeerHandler for Handler {
     }
 
     fn cluster_id(&self) -> Option<[u8; 16]> {
+        self.cluster_lookups.fetch_add(1, Ordering::SeqCst);
         *self.cluster_id.lock().unwrap()
+    }
+
+    fn is_fenced(&self) -> bool {
+        self.is_fenced.load(Ordering::SeqCst)
     }
 
     fn votes_allowed(&self) -> bool {
@@ -130,7 +138,10 @@ impl PeerHandler for Handler {
     }
 
     fn follower_state(&self) -> tenure_proto::internal::FollowerState {
-        Default::default()
+        tenure_proto::internal::FollowerState {
+            lease_ms: Timing::default().election_max_ms,
+            ..Default::default()
+        }
     }
 
     fn disk_stalled(&self) -> bool {
@@ -139,9 +150,9 @@ impl PeerHandler for Handler {
 
     fn log_reverted(&self, _acknowledged: tenure_raft::types::LogId) {}
 
-    async fn read_index(&self, _: NodeId, _: Option<Vote>) -> Result<ReadIndexResponse, Status> {
+    async fn read_index(&self, _: NodeId, vote: Option<Vote>) -> Result<ReadIndexResponse, Status> {
         Ok(ReadIndexResponse {
-            index: 7,
+            index: vote.map_or(7, |vote| vote.leader_id.term),
             time_ms: Some(8),
         })
     }
@@ -188,6 +199,7 @@ pub struct TestNode {
     pub address: SocketAddr,
     pub handler: Arc<Handler>,
     pub state: OnceLock<State>,
+    pub log: OnceLock<LogStore>,
     stop: Option<oneshot::Sender<()>>,
     server: JoinHandle<()>,
 }
@@ -212,6 +224,8 @@ impl TestNode {
             leads_quorum: AtomicBool::new(false),
             disk_stalled: AtomicBool::new(false),
             raft_lookups: AtomicUsize::new(0),
+            cluster_lookups: AtomicUsize::new(0),
+            is_fenced: AtomicBool::new(false),
             joins: Mutex::default(),
         });
         let (stop, stopped) = oneshot::channel::<()>();
@@ -232,6 +246,7 @@ impl TestNode {
             address,
             handler,
             state: OnceLock::new(),
+            log: OnceLock::new(),
             stop: Some(stop),
             server,
         }
@@ -260,11 +275,12 @@ impl TestNode {
             self.id,
             raft_config(timing).unwrap(),
             NetworkFactory::new(self.peers.clone(), timing),
-            log,
+            log.clone(),
             StateMachine::new(state.clone()),
         )
         .await
         .unwrap();
+        self.log.set(log).ok().unwrap();
         self.state.set(state).ok().unwrap();
         self.handler.raft.set(raft.clone()).ok().unwrap();
         raft
