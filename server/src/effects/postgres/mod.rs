@@ -5,7 +5,9 @@ mod connect;
 mod defaults;
 mod lockout;
 mod marker;
+mod plain_creation;
 mod revocation;
+mod scram;
 mod script;
 mod session;
 mod statements;
@@ -127,11 +129,14 @@ impl DatabaseDriver for PostgresDriver {
         };
 
         let marker = marker::encode(marker, &server.connection);
+        let is_plain = plain_creation::is_plain_creation(user);
         let session = &mut pooled.session;
         let mut result = session
-            .create_user((user, &marker), is_in_time, deadline)
+            .create_user((user, &marker), is_plain, is_in_time, deadline)
             .await;
-        if result.is_ok() {
+
+        // Only a user with groups can lock the admin out.
+        if result.is_ok() && !is_plain {
             let login = (server, pool.cursor.clone());
             result = lockout::check_new_user(session, login, &user.name, deadline).await;
         }

@@ -97,6 +97,41 @@ pub(super) fn lock_limit_variables(wait_ms_max: u64) -> String {
 /// changes to the same catalog row would fail each other, and a revocation must wait for a creation
 /// that is still in progress.
 pub(super) fn advisory_lock_sql() -> String {
+    locked_do_block(LockMode::Exclusive, &[], "")
+}
+
+/// How a transaction holds the advisory lock.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LockMode {
+    Exclusive,
+    /// Shared if that is possible within 100 ms, and otherwise exclusive. This polls, because
+    /// waiters for a shared lock would overtake a revocation each time that it retries.
+    PreferShared,
+}
+
+/// Like [`do_block`], but first takes the advisory lock until the transaction ends.
+pub(super) fn locked_do_block(mode: LockMode, variables: &[String], script: &str) -> String {
+    let lock = match mode {
+        LockMode::Exclusive => {
+            format!(
+                "IF NOT pg_try_advisory_xact_lock({LOCK_KEY}) THEN EXECUTE wait_for_lock; END IF;"
+            )
+        }
+        LockMode::PreferShared => format!(
+            "FOR attempt IN 0..20 LOOP EXIT WHEN pg_try_advisory_xact_lock_shared({LOCK_KEY});
+IF attempt < 20 THEN PERFORM pg_sleep(0.005); ELSE EXECUTE wait_for_lock; END IF; END LOOP;"
+        ),
+    };
+
+    // As a string, the long script is compiled only if the lock is contended.
+    let mut variables = variables.to_vec();
+    variables.push(variable("wait_for_lock", "text", wait_for_lock_sql()));
+
+    do_block(&variables, &format!("{lock}\n{script}"))
+}
+
+/// Returns a statement that waits for the exclusive advisory lock.
+fn wait_for_lock_sql() -> String {
     // Gives up before the statement timeout, so that the error can name the session that holds the
     // lock.
     let wait_ms_max = DATABASE_STATEMENT_MS_MAX - 2 * DATABASE_LOCK_ATTEMPT_MS;

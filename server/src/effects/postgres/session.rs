@@ -14,7 +14,11 @@ use tokio_postgres::{
 };
 use zeroize::Zeroizing;
 
-use super::{TIMED_OUT, marker, script, statements};
+use super::{
+    TIMED_OUT, marker,
+    script::{self, LockMode},
+    statements,
+};
 use crate::{effects::driver::MarkedUser, limits::DATABASE_STATEMENT_MS_MAX};
 
 /// Advice for TLS failures. Each is matched by a phrase in the error message, because
@@ -73,6 +77,8 @@ pub(super) struct Session {
     client: Client,
     task: JoinHandle<()>,
     is_busy: bool,
+    /// The commit deadline that was last read, by PostgreSQL's clock.
+    commit_by: Option<String>,
     /// The number of users that this session has tried to revoke.
     pub revocations_attempted: usize,
 }
@@ -94,6 +100,7 @@ impl Session {
             client,
             task,
             is_busy: false,
+            commit_by: None,
             revocations_attempted: 0,
         }
     }
@@ -106,6 +113,17 @@ impl Session {
     /// Runs statements as one transaction. No transaction depends on the session state of an
     /// earlier one, so a pooler may run each on a different connection.
     pub async fn run(&mut self, sql: &str, deadline: Instant) -> Result<(), SessionError> {
+        self.run_transaction(sql, &[], deadline).await
+    }
+
+    /// Like [`Self::run`]. An error with one of the `user_exists` codes means that the name of a new
+    /// user is taken.
+    async fn run_transaction(
+        &mut self,
+        sql: &str,
+        user_exists: &[SqlState],
+        deadline: Instant,
+    ) -> Result<(), SessionError> {
         // PostgreSQL enforces these timeouts even if Tenure no longer waits.
         let begin = format!(
             "BEGIN; SET LOCAL statement_timeout = {DATABASE_STATEMENT_MS_MAX}; \
@@ -116,7 +134,7 @@ impl Session {
         let sql = Zeroizing::new([&begin, sql, commit].concat());
         self.is_busy = true;
         let result = timeout_at(deadline, self.client.batch_execute(&sql)).await;
-        let result = self.finish_statement(result);
+        let result = self.finish_statement(result, user_exists);
         if result.is_err() && self.is_open() {
             self.is_busy = true;
             let rolled_back = timeout_at(deadline, self.client.batch_execute("ROLLBACK")).await;
@@ -140,7 +158,7 @@ impl Session {
         let result = timeout_at(deadline, self.client.simple_query(&query)).await;
 
         let rows = self
-            .finish_statement(result)?
+            .finish_statement(result, &[])?
             .into_iter()
             .filter_map(|message| {
                 let SimpleQueryMessage::Row(row) = message else {
@@ -156,40 +174,32 @@ impl Session {
         Ok(rows.collect())
     }
 
-    /// Returns the only value of a query's result.
-    async fn query_value(
-        &mut self,
-        query: &str,
-        deadline: Instant,
-    ) -> Result<String, SessionError> {
-        self.query(query, deadline)
-            .await?
-            .into_iter()
-            .flatten()
-            .next()
-            .ok_or_else(|| SessionError::Rejected("the server returned no row".to_owned()))
+    /// Returns whether the database accepts writes. A standby does not, nor does a primary that is
+    /// being demoted. The same query reads the next commit deadline, which saves a round trip.
+    pub async fn is_writable(&mut self, deadline: Instant) -> Result<bool, SessionError> {
+        self.read_commit_deadline(deadline).await?;
+        Ok(self.commit_by.is_some())
     }
 
-    /// Returns whether the database accepts writes. A standby does not, nor does a primary that is
-    /// being demoted.
-    pub async fn is_writable(&mut self, deadline: Instant) -> Result<bool, SessionError> {
-        let read_only = self
-            .query_value("SHOW transaction_read_only", deadline)
-            .await?;
-        Ok(read_only == "off")
+    async fn read_commit_deadline(&mut self, deadline: Instant) -> Result<(), SessionError> {
+        let query = statements::commit_deadline_query();
+        let rows = self.query(&query, deadline).await?;
+
+        self.commit_by = rows.into_iter().flatten().next();
+        Ok(())
     }
 
     /// Returns the time, by PostgreSQL's clock, after which the next transaction must not commit.
-    /// Fails if `is_in_time`, which reports whether statements may still be sent, returns false
-    /// once PostgreSQL has returned that time.
-    async fn commit_deadline(
+    /// Fails if `is_in_time`, which reports whether statements may still be sent, returns false.
+    /// That check must follow the reading of the clock, which every checkout from the pool does.
+    fn commit_deadline(
         &mut self,
         is_in_time: &(dyn Fn() -> bool + Sync),
-        deadline: Instant,
     ) -> Result<String, SessionError> {
-        let time = self
-            .query_value(&statements::commit_deadline_query(), deadline)
-            .await?;
+        let Some(time) = self.commit_by.take() else {
+            return Err(SessionError::Rejected("the server is read-only".to_owned()));
+        };
+
         if is_in_time() {
             Ok(time)
         } else {
@@ -200,19 +210,29 @@ impl Session {
     }
 
     /// Creates a user, unless `is_in_time` returns false. Stores `marker`, which identifies the
-    /// user's cluster, connection and lease, in its role comment.
+    /// user's cluster, connection and lease, in its role comment. `is_plain` specifies that the
+    /// statements are a [plain creation](super::plain_creation).
     pub async fn create_user(
         &mut self,
         (user, marker): (&Statements, &str),
+        is_plain: bool,
         is_in_time: &(dyn Fn() -> bool + Sync),
         deadline: Instant,
     ) -> Result<(), SessionError> {
-        let commit_by = self.commit_deadline(is_in_time, deadline).await?;
-        self.run(
-            &statements::create_user_sql(user, marker, &commit_by),
-            deadline,
-        )
-        .await
+        let commit_by = self.commit_deadline(is_in_time)?;
+
+        let mut user_exists = vec![SqlState::from_code(statements::USER_EXISTS_CODE)];
+        let lock = if is_plain {
+            // Concurrent creations of one name can both pass the check. The failed one's lease must
+            // not revoke the other's user.
+            user_exists.extend([SqlState::DUPLICATE_OBJECT, SqlState::UNIQUE_VIOLATION]);
+            LockMode::PreferShared
+        } else {
+            LockMode::Exclusive
+        };
+
+        let sql = statements::create_user_sql(user, marker, &commit_by, lock);
+        self.run_transaction(&sql, &user_exists, deadline).await
     }
 
     /// Waits for any change to users that is in progress. Then sets a password, if statements are
@@ -230,7 +250,10 @@ impl Session {
         let Some(user) = user else {
             return Ok(());
         };
-        let commit_by = self.commit_deadline(is_in_time, deadline).await?;
+
+        // Read the clock again, because the wait may have been long.
+        self.read_commit_deadline(deadline).await?;
+        let commit_by = self.commit_deadline(is_in_time)?;
         self.run(&statements::set_password_sql(user, &commit_by), deadline)
             .await
     }
@@ -256,6 +279,7 @@ impl Session {
     fn finish_statement<T>(
         &mut self,
         result: Result<Result<T, tokio_postgres::Error>, tokio::time::error::Elapsed>,
+        user_exists: &[SqlState],
     ) -> Result<T, SessionError> {
         let Ok(result) = result else {
             return Err(SessionError::ConnectionLost(TIMED_OUT.to_owned()));
@@ -271,8 +295,8 @@ impl Session {
                 Some(error) if *error.code() == SqlState::QUERY_CANCELED => {
                     SessionError::TimedOut(problem)
                 }
-                Some(error) if error.code().code() == statements::USER_EXISTS_CODE => {
-                    SessionError::UserExists(problem)
+                Some(error) if user_exists.contains(error.code()) => {
+                    SessionError::UserExists(statements::USER_EXISTS.to_owned())
                 }
                 Some(_) => SessionError::Rejected(problem),
             }

@@ -4,21 +4,20 @@
 
 use std::time::{Duration, SystemTime};
 
-use postgres_protocol::{escape::escape_literal, password::scram_sha_256};
+use postgres_protocol::escape::escape_literal;
 use prost_types::Timestamp;
 use tenure_backends::database::Statements;
 use tenure_core::{state::ConnectionKey, types::Ttl};
 use zeroize::Zeroizing;
 
 use super::{
-    script::{advisory_lock_sql, do_block, variable},
+    scram::{SCRAM_PREFIX, hash_password},
+    script::{LockMode, advisory_lock_sql, do_block, locked_do_block, variable},
     transaction_control::without_commit,
 };
 use crate::limits::{DATABASE_STATEMENT_MS_MAX, DATABASE_TABLE_WAIT_MS_MAX, MARKED_USERS_PAGE};
 
 const EXPIRATION: &str = "{{expiration}}";
-/// The prefix of a password hash as PostgreSQL stores it.
-const SCRAM_PREFIX: &str = "SCRAM-SHA-256$";
 /// The SQLSTATE raised when a user with the requested name already exists.
 pub(super) const USER_EXISTS_CODE: &str = "TN001";
 pub(super) const USER_EXISTS: &str = "a user with this name already exists";
@@ -27,27 +26,25 @@ pub(super) const USER_EXISTS: &str = "a user with this name already exists";
 const EXPIRATION_MARGIN_SECONDS: u64 = 15;
 
 /// Returns a query for the time, by PostgreSQL's clock, until which a transaction that starts now
-/// may commit.
+/// may commit. It has no row if the database is read-only.
 pub(super) fn commit_deadline_query() -> String {
     let seconds = DATABASE_STATEMENT_MS_MAX / 1_000;
-    format!("SELECT extract(epoch from clock_timestamp()) + {seconds}")
+    format!(
+        "SELECT extract(epoch from clock_timestamp()) + {seconds} \
+         WHERE current_setting('transaction_read_only') = 'off'"
+    )
 }
 
 /// Sets a transaction-local flag. If the operator's statements end the transaction, the flag
-/// disappears, which `commit_guard_sql` detects.
+/// disappears, which [`COMMIT_GUARD`] detects.
 const SET_TRANSACTION_FLAG: &str = "SET LOCAL tenure.transaction = 'open';\n";
 
-/// Returns a statement that fails if the operator's statements ended the transaction, or if
-/// `commit_by` has passed. It runs last and under the advisory lock, so a revocation that gets the
-/// lock after that deadline sees the transaction's final outcome.
-fn commit_guard_sql(commit_by: &str) -> String {
-    do_block(
-        &[variable("commit_by", "float8", commit_by)],
-        "IF current_setting('tenure.transaction', true) IS DISTINCT FROM 'open' THEN
+/// PL/pgSQL that fails if the operator's statements ended the transaction, or if `commit_by` has
+/// passed. It runs last and under the advisory lock, so a revocation that gets the lock after that
+/// deadline sees the transaction's final outcome.
+const COMMIT_GUARD: &str = "IF current_setting('tenure.transaction', true) IS DISTINCT FROM 'open' THEN
 RAISE EXCEPTION 'the statements must not end the transaction that they run in'; END IF;
-IF extract(epoch from clock_timestamp()) > commit_by THEN RAISE EXCEPTION 'the transaction exceeded its commit deadline'; END IF;",
-    )
-}
+IF extract(epoch from clock_timestamp()) > commit_by THEN RAISE EXCEPTION 'the transaction exceeded its commit deadline'; END IF;";
 
 /// Returns the transaction that creates a user and stores `marker` in its role comment. It fails
 /// unless the user gets exactly the given name, because revocation would not find the user
@@ -56,35 +53,53 @@ pub(super) fn create_user_sql(
     statements: &Statements,
     marker: &str,
     commit_by: &str,
+    lock: LockMode,
 ) -> Zeroizing<String> {
-    let variables = [
-        variable("username", "name", &statements.name),
-        variable("mark", "text", marker),
-    ];
+    let mut variables = vec![variable("username", "name", &statements.name)];
     let check_name_is_free = format!(
         "IF EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
 RAISE EXCEPTION '{USER_EXISTS}' USING ERRCODE = '{USER_EXISTS_CODE}'; END IF;"
     );
+    let before = locked_do_block(lock, &variables, &check_name_is_free);
+
+    let (creation, expiry_variables) = fill_placeholders(statements);
+    let correct_expiry = expiry_variables.as_ref().map(|_| correct_expiry_script());
+    let correct_expiry = correct_expiry.unwrap_or_default();
+
+    variables.extend(expiry_variables);
+    variables.push(variable("mark", "text", marker));
+    variables.push(variable("commit_by", "float8", commit_by));
 
     let mark_user = execute_if_permitted(
         "format('COMMENT ON ROLE %I IS %L', username,
-concat_ws(' ', shobj_description((SELECT oid FROM pg_roles WHERE rolname = username), 'pg_authid'), mark))",
+concat_ws(' ', shobj_description(user_id, 'pg_authid'), mark))",
     );
-    let check_and_mark_user = format!(
-        "IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
+    let after = with_user_row(&format!(
+        "IF user_id IS NULL THEN
 RAISE EXCEPTION 'the statements created no user with exactly the given name: put it in double quotes'; END IF;
-{mark_user}"
-    );
+{correct_expiry}
+{mark_user}
+{COMMIT_GUARD}"
+    ));
 
-    let parts: [&str; 6] = [
-        &advisory_lock_sql(),
+    let parts: [&str; 4] = [
+        &before,
         SET_TRANSACTION_FLAG,
-        &do_block(&variables, &check_name_is_free),
-        &fill_placeholders(statements),
-        &do_block(&variables, &check_and_mark_user),
-        &commit_guard_sql(commit_by),
+        &creation,
+        &do_block(&variables, &after),
     ];
     Zeroizing::new(parts.concat())
+}
+
+/// Returns PL/pgSQL that runs `script` with the `user_id` and `valid_until` of the user `username`.
+/// Both are NULL if there is no such user.
+fn with_user_row(script: &str) -> String {
+    format!(
+        "DECLARE user_id oid; valid_until timestamptz; BEGIN
+SELECT oid, rolvaliduntil INTO user_id, valid_until FROM pg_roles WHERE rolname = username;
+{script}
+END;"
+    )
 }
 
 /// Returns PL/pgSQL that executes the statement that `expression` yields: first with the role that
@@ -135,8 +150,8 @@ pub(super) fn set_password_sql(statements: &Statements, commit_by: &str) -> Zero
     let parts: [&str; 4] = [
         &lock_for_alter_sql(),
         SET_TRANSACTION_FLAG,
-        &fill_placeholders(statements),
-        &commit_guard_sql(commit_by),
+        &change_sql(statements),
+        &do_block(&[variable("commit_by", "float8", commit_by)], COMMIT_GUARD),
     ];
     Zeroizing::new(parts.concat())
 }
@@ -166,13 +181,7 @@ pub(super) fn redact_password(problem: String, statements: Option<&Statements>) 
 
 /// Returns the transaction that changes an existing user.
 pub(super) fn alter_user_sql(statements: &Statements) -> Zeroizing<String> {
-    Zeroizing::new(
-        [
-            lock_for_alter_sql().as_str(),
-            &fill_placeholders(statements),
-        ]
-        .concat(),
-    )
+    Zeroizing::new([lock_for_alter_sql().as_str(), &change_sql(statements)].concat())
 }
 
 /// Returns the SQL that takes the advisory lock for a change to an existing user, and sets a lock
@@ -192,7 +201,21 @@ pub(super) fn fill_user_name(statement: &str, name: &str) -> String {
         .replace("{{username}}", name)
 }
 
-fn fill_placeholders(statements: &Statements) -> Zeroizing<String> {
+/// Returns the operator's statements for an existing user, and any correction of its expiry time.
+fn change_sql(statements: &Statements) -> Zeroizing<String> {
+    let (mut sql, expiry_variables) = fill_placeholders(statements);
+
+    if let Some(expiry_variables) = expiry_variables {
+        let username = variable("username", "name", &statements.name);
+        let script = with_user_row(&correct_expiry_script());
+        sql.push_str(&do_block(&[username, expiry_variables], &script));
+    }
+    sql
+}
+
+/// Returns the operator's statements. If they use the expiry time, also returns the variables for
+/// [`correct_expiry_script`].
+fn fill_placeholders(statements: &Statements) -> (Zeroizing<String>, Option<String>) {
     let mut sql = Zeroizing::new(String::new());
     let password = statements.password.as_ref();
     let password = password.map(|password| {
@@ -200,7 +223,7 @@ fn fill_placeholders(statements: &Statements) -> Zeroizing<String> {
             // The placeholder is inside single quotes.
             Zeroizing::new(password.expose().replace('\'', "''"))
         } else {
-            Zeroizing::new(scram_sha_256(password.expose().as_bytes()))
+            Zeroizing::new(hash_password(password.expose()))
         }
     });
     let expiry = statements.ttl.map(expiry_by_local_clock);
@@ -222,32 +245,21 @@ fn fill_placeholders(statements: &Statements) -> Zeroizing<String> {
         sql.push_str("\n;\n");
     }
 
-    if let Some((ttl, expiry)) = statements.ttl.zip(expiry).filter(|_| uses_expiry) {
-        sql.push_str(&correct_expiry_sql(&statements.name, ttl, &expiry));
-    }
-    sql
+    let used_expiry = statements.ttl.zip(expiry).filter(|_| uses_expiry);
+    let expiry_variables = used_expiry.map(|(ttl, expiry)| {
+        let ttl = format!("{} seconds", validity_seconds(ttl));
+        variable("expiry", "timestamptz", expiry) + &variable("ttl", "interval", ttl)
+    });
+    (sql, expiry_variables)
 }
 
-/// Returns a statement that sets `VALID UNTIL` again by PostgreSQL's clock, which is the one that
+/// Returns PL/pgSQL that sets `VALID UNTIL` again by PostgreSQL's clock, which is the one that
 /// enforces it. It does nothing unless the operator's statements set it to `expiry`.
-fn correct_expiry_sql(name: &str, ttl: Ttl, expiry: &str) -> String {
-    let variables = [
-        variable("username", "name", name),
-        variable("expiry", "timestamptz", expiry),
-        variable(
-            "ttl",
-            "interval",
-            format!("{} seconds", validity_seconds(ttl)),
-        ),
-    ];
+fn correct_expiry_script() -> String {
     let alter = execute_if_permitted(
         "format('ALTER ROLE %I VALID UNTIL %L', username, clock_timestamp() + ttl)",
     );
-    let script = format!(
-        "IF EXISTS (SELECT FROM pg_roles WHERE rolname = username AND rolvaliduntil = expiry) THEN
-{alter} END IF;"
-    );
-    do_block(&variables, &script)
+    format!("IF valid_until = expiry THEN {alter} END IF;")
 }
 
 fn validity_seconds(ttl: Ttl) -> u64 {
@@ -284,7 +296,12 @@ mod tests {
             r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}' -- so"#,
             r#"GRANT app TO "{{username}}";"#,
         ];
-        let text = create_user_sql(&statements(&texts, false), "tenure:a:b", "1");
+        let text = create_user_sql(
+            &statements(&texts, false),
+            "tenure:a:b",
+            "1",
+            LockMode::Exclusive,
+        );
         assert!(
             text.contains("CREATE ROLE \"v-a\" LOGIN PASSWORD 'SCRAM-SHA-256$4096:"),
             "{}",
@@ -342,13 +359,18 @@ mod tests {
 
     #[test]
     fn creation_checks_the_user_name_before_and_after() {
-        let text = create_user_sql(&statements(&["CREATE ROLE {{name}}"], false), "", "1");
+        let text = create_user_sql(
+            &statements(&["CREATE ROLE {{name}}"], false),
+            "",
+            "1",
+            LockMode::Exclusive,
+        );
         let (before, after) = text.split_once("CREATE ROLE v-a").unwrap();
         let exists = "EXISTS (SELECT FROM pg_roles WHERE rolname = username)";
         assert!(
             before.contains(&format!("IF {exists}")) && before.contains(USER_EXISTS_CODE),
             "{before}"
         );
-        assert!(after.contains(&format!("IF NOT {exists}")), "{after}");
+        assert!(after.contains("IF user_id IS NULL"), "{after}");
     }
 }

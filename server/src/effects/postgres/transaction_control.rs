@@ -23,7 +23,7 @@ pub(crate) fn without_commit(sql: &str) -> String {
 }
 
 /// Returns the tokens of the first statement in upper case, and the text after its semicolon.
-fn first_statement(mut rest: &str) -> (Vec<String>, &str) {
+pub(super) fn first_statement(mut rest: &str) -> (Vec<String>, &str) {
     let mut tokens: Vec<String> = Vec::new();
     // The body of a `BEGIN ATOMIC` function has unquoted semicolons, and closes with END, as CASE
     // does.
