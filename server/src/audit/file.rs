@@ -4,7 +4,7 @@
 
 use std::{
     fs::{File, OpenOptions, Permissions},
-    io::{self, ErrorKind, Write},
+    io::{self, ErrorKind, Seek, Write},
     os::{
         fd::AsFd,
         unix::fs::{OpenOptionsExt, PermissionsExt},
@@ -96,17 +96,18 @@ impl OpenTarget {
             self.is_torn = false;
         }
 
-        let previous_len = if self.is_file {
-            Some(self.file.metadata()?.len())
-        } else {
-            None
-        };
-
+        // Where the lines begin in the file. Only a partial write needs to look that up.
+        let mut previous_len = None;
         let mut remaining = lines;
         while !remaining.is_empty() {
             let error = match self.file.write(remaining) {
                 Ok(0) => ErrorKind::WriteZero.into(),
                 Ok(count) => {
+                    if self.is_file && remaining.len() == lines.len() && count < lines.len() {
+                        let end = self.file.stream_position().ok();
+                        previous_len = end.and_then(|end| end.checked_sub(count as u64));
+                    }
+
                     remaining = remaining.get(count..).unwrap_or_default();
                     continue;
                 }

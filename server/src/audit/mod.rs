@@ -22,7 +22,7 @@ use std::sync::{
 };
 
 use arc_swap::ArcSwap;
-use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
+use futures_util::future::{join_all, select_all};
 use tenure_core::barrier::Barrier;
 use tokio::sync::Mutex;
 use tonic::Code;
@@ -135,19 +135,22 @@ impl Audit {
         let rejected = RejectedFlag::default();
         let has_devices = !active.devices.is_empty();
 
-        let mut writes = FuturesUnordered::new();
+        let mut writes = Vec::new();
         for device in &active.devices {
             let written = device.write(encode(&device.config), &rejected);
             if !device.config.is_best_effort() {
-                writes.push(written);
+                writes.push(Box::pin(written));
             }
         }
 
         async move {
-            while let Some(written) = writes.next().await {
+            // `FuturesUnordered` would yield after each poll, and so wake another thread.
+            while !writes.is_empty() {
+                let (written, _, remaining) = select_all(writes).await;
                 if written {
                     return Ok(());
                 }
+                writes = remaining;
             }
 
             rejected.store(has_devices, Ordering::Relaxed);
