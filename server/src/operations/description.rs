@@ -6,13 +6,14 @@ use tenure_core::{
     mount::{self, ManageMounts, MountError},
     token::Permit,
 };
+use tenure_platform::blocking::block_in_place;
 use tenure_proto::v1;
 
 use super::mount::{authorize_read, parse_logical_path};
 use crate::{
     api::http::description::{openapi_document, route_help},
     error::Error,
-    pipeline::{Access, Call, Planned, Scope, run_blocking},
+    pipeline::{Access, Call, Planned, Scope},
 };
 
 impl Call for v1::GetPathHelpRequest {
@@ -63,7 +64,7 @@ impl Call for v1::GetOpenApiDocumentRequest {
         permit: &Permit<'_, ManageMounts>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let document = run_blocking(|| {
+        let document = block_in_place(|| {
             let mounts = mount::list(permit)?;
             let backends = mounts.iter().filter_map(|info| {
                 Some((info.mount.path.as_str(), Backend::for_mount(&info.mount)?))

@@ -14,6 +14,7 @@ use tenure_core::{
     token::{Permit, authorize},
     types::{MountId, Path, Ttl},
 };
+use tenure_platform::blocking::block_in_place;
 use tenure_proto::v1;
 
 use super::{
@@ -22,9 +23,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    pipeline::{
-        Access, Call, Planned, Scope, UnauthenticatedPlan, UnauthenticatedScope, run_blocking,
-    },
+    pipeline::{Access, Call, Planned, Scope, UnauthenticatedPlan, UnauthenticatedScope},
     random::SystemRandom,
 };
 
@@ -169,7 +168,7 @@ impl Call for v1::TuneMountRequest {
         };
 
         // A change of `case_insensitive_aliases` reads every entity.
-        let plan = run_blocking(|| mount::tune(permit, &path, change, &mut SystemRandom))?;
+        let plan = block_in_place(|| mount::tune(permit, &path, change, &mut SystemRandom))?;
         Ok(Planned::new(
             plan.txn,
             v1::TuneMountResponse {
@@ -227,7 +226,7 @@ impl Call for v1::ListMountsRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         // This evaluates the policies once per mount, which can take a while.
-        let mounts = run_blocking(|| mount::list(permit))?;
+        let mounts = block_in_place(|| mount::list(permit))?;
         Ok(Planned::read_only(v1::ListMountsResponse {
             mounts: mounts.into_iter().map(mount_to_proto).collect(),
         }))

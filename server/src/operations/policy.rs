@@ -12,6 +12,7 @@ use tenure_core::{
     token::{Permit, TokenTarget, allowed},
     types::{PolicyName, PolicySet},
 };
+use tenure_platform::blocking::block_in_place;
 use tenure_proto::v1::{self, get_capabilities_request};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::Code;
@@ -23,7 +24,7 @@ use super::{
 use crate::{
     error::Error,
     limits::{CAPABILITY_PATHS_INLINE_MAX, POLICY_CHECKS_MAX, UNPRIVILEGED_DRAFT_BYTES_MAX},
-    pipeline::{Access, Call, Planned, Scope, run_blocking},
+    pipeline::{Access, Call, Planned, Scope},
     random::SystemRandom,
 };
 
@@ -198,7 +199,7 @@ impl Call for v1::CheckPolicyRequest {
 
         let _slot = check_slot()?;
         // This compiles the policies without the cache, which can take a while.
-        let report = run_blocking(|| policy::check_draft(permit, &draft, &others))?;
+        let report = block_in_place(|| policy::check_draft(permit, &draft, &others))?;
 
         Ok(Planned::read_only(v1::CheckPolicyResponse {
             error: report.error.map(diagnostic_to_proto),

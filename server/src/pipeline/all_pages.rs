@@ -10,12 +10,9 @@ use tenure_core::{
     types::limits::PAGE_ROWS_MAX,
 };
 use tenure_edge::listen::Applied;
+use tenure_platform::blocking::block_in_place;
 use tenure_proto::Rpc;
-use tokio::{
-    runtime::{Handle, RuntimeFlavor},
-    task::block_in_place,
-    time::Instant,
-};
+use tokio::time::Instant;
 use tonic::Code;
 
 use super::{Call, ListWindow, Planned, Scope};
@@ -69,7 +66,7 @@ pub(super) fn plan<C: Call>(
             return Err(Error::deadline(Applied::No));
         }
 
-        let mut page = run_blocking(|| {
+        let mut page = block_in_place(|| {
             let mut page = read_page(&next_call, scope)?;
             call.reduce(&mut page);
             filter(&mut page)?;
@@ -144,15 +141,6 @@ fn read_page<C: Call>(call: &C, scope: &Scope<'_>) -> Result<C::Answer, Error> {
     let permit = call.authorize(&scope)?;
     call.plan_reduced(&permit, &scope)
         .map(|planned| planned.response)
-}
-
-/// Runs blocking work, such as reading a long list, while this thread's other tasks move to another
-/// thread.
-pub fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
-    match Handle::try_current().map(|handle| handle.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => block_in_place(work),
-        _ => work(),
-    }
 }
 
 #[cfg(test)]

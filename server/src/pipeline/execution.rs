@@ -8,6 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use tenure_backends::external_call::{ExternalCall, ExternalCalls};
 use tenure_core::state::Store;
+use tenure_platform::blocking::block_in_place;
 use tenure_raft::{batch::SubmitError, uncommitted::Basis};
 use tokio::time::sleep;
 
@@ -17,7 +18,6 @@ use super::{
     cpu_queues,
     decide::{Commit, Decision, Success},
     effect::AuthorizedBy,
-    run_blocking,
 };
 use crate::{
     error::Error,
@@ -207,7 +207,7 @@ impl<'a> RunningCall<'a> {
         let decision = {
             let mut decide = || pipeline.decide(call, context, (&pinned, &keys), results);
             match worker {
-                Some(_worker) => run_blocking(decide),
+                Some(_worker) => block_in_place(decide),
                 None => decide(),
             }
         };

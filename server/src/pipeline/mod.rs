@@ -65,7 +65,6 @@ use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
 pub use self::{
-    all_pages::run_blocking,
     any_call::{AnyCall, AuthorizedCall, CallKind},
     call::{
         Access, Call, Effect, EffectContext, ListOptions, Scope, ShareCharge,
