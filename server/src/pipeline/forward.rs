@@ -14,9 +14,14 @@ mod sender;
 #[cfg(test)]
 mod tests;
 
-use std::{error::Error as _, time::Duration};
+use std::{
+    error::Error as _,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
+use http_body_util::BodyExt;
 use tenure_edge::listen::{Applied, restore_plain_trailers};
 use tenure_proto::internal::{
     ForwardHeader, ForwardRequest, ForwardResponse, ForwardWrap,
@@ -28,8 +33,9 @@ use tenure_raft::{
     peers::PeerChannel,
 };
 use tokio::time::Instant;
-use tonic::{Code, ConnectError, Request, Status};
+use tonic::{Code, ConnectError, Request, Status, body::Body};
 use tonic_types::StatusExt;
+use tower::util::MapRequest;
 
 pub use self::{forwarder::Forwarder, receiver::serve_batches};
 use super::{CallKind, CallResponse, Context, Pipeline};
@@ -114,11 +120,23 @@ async fn send_unary(
     let remaining = Duration::from_millis(call.timeout_ms);
     let mut request = Request::new(call);
     request.set_timeout(remaining);
-    let mut client = client(channel);
+
+    let gate = SendGate::default();
+    let body_gate = gate.clone();
+    let channel = MapRequest::new(channel, move |request: http::Request<Body>| {
+        request.map(|body| body_gate.clone().attach(body))
+    });
+    let mut client = ForwardServiceClient::new(channel)
+        .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
+
     let outcome = tokio::select! {
         biased;
         outcome = tokio::time::timeout(remaining, client.forward(request)) => outcome,
-        () = leader_gone(node, leadership) => return Err(Failure::Lost),
+        true = withdraw_for_next_leader(node, leadership, &gate) => return Err(Failure::NotSent),
+        () = leader_gone(node, leadership) => {
+            return Err(if gate.withdraw() { Failure::NotSent } else { Failure::Lost });
+        }
     };
 
     match outcome {
@@ -126,6 +144,38 @@ async fn send_unary(
         Ok(Err(status)) => Err(Failure::Status(status)),
         Err(_) => Err(Failure::Expired),
     }
+}
+
+/// Decides once whether a unary call is sent or withdrawn. The channel tries to connect for each
+/// queued call in turn, so many calls for a dead leader can still be unsent after the election.
+#[derive(Clone, Default)]
+struct SendGate {
+    is_sent: Arc<OnceLock<bool>>,
+}
+
+impl SendGate {
+    /// Passes a request's body through the gate. A withdrawn call has no message.
+    fn attach(self, body: Body) -> Body {
+        Body::new(body.map_frame(move |frame| {
+            if *self.is_sent.get_or_init(|| true) {
+                frame
+            } else {
+                frame.map_data(|_| Bytes::new())
+            }
+        }))
+    }
+
+    /// Prevents the call from being sent. Returns false if it is too late.
+    fn withdraw(&self) -> bool {
+        !*self.is_sent.get_or_init(|| false)
+    }
+}
+
+/// Waits until the leader changes, and returns whether the call could be withdrawn.
+async fn withdraw_for_next_leader(node: &Node, leadership: Leadership, gate: &SendGate) -> bool {
+    let mut changes = node.leadership();
+    let changed = changes.wait_for(|now| now.leader != leadership.leader);
+    changed.await.is_ok() && gate.withdraw()
 }
 
 fn client(channel: PeerChannel) -> ForwardServiceClient<PeerChannel> {

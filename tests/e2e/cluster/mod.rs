@@ -22,3 +22,4 @@ mod request_threads;
 mod restart;
 mod snapshot;
 mod stale_reads;
+mod waiting_renewals;

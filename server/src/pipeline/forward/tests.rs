@@ -231,3 +231,21 @@ async fn the_active_node_limits_the_calls_of_a_stream() {
     let rejected: Vec<u64> = results.iter().map(|result| result.id).collect();
     assert_eq!(rejected, [FORWARD_CALLS_MAX as u64]);
 }
+
+#[tokio::test]
+async fn a_unary_call_is_either_sent_or_withdrawn() {
+    use http_body_util::BodyExt;
+
+    for (is_withdrawn_first, expected) in [(true, ""), (false, "call")] {
+        let gate = super::SendGate::default();
+        let body = gate
+            .clone()
+            .attach(tonic::body::Body::new("call".to_owned()));
+        if is_withdrawn_first {
+            assert!(gate.withdraw());
+        }
+
+        assert_eq!(body.collect().await.unwrap().to_bytes(), expected);
+        assert_eq!(gate.withdraw(), is_withdrawn_first);
+    }
+}
