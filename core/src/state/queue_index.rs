@@ -8,6 +8,11 @@
 //! therefore only disappear. Once a scan has found none of them in a range, the index is complete
 //! for that range in every later state. It never changes the result of a scan.
 
+#![expect(
+    clippy::disallowed_types,
+    reason = "the index is shared between the server's threads and does not affect results"
+)]
+
 use std::{
     collections::BTreeMap,
     iter::successors,
