@@ -22,6 +22,7 @@ pub mod node;
 pub mod options;
 pub mod peer_server;
 pub mod peers;
+mod raft_state;
 mod read_memo;
 pub mod reads;
 pub mod recover;

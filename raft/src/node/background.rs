@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::{Core, Leadership, Lifecycle, Node};
-use crate::{clock::SKEW_STEP_DOWN_MS, types::NodeId};
+use crate::{clock::SKEW_STEP_DOWN_MS, raft_state, types::NodeId};
 
 /// Interval of the remaining periodic tasks.
 pub(super) const TICK: Duration = Duration::from_millis(100);
@@ -205,7 +205,7 @@ impl Node {
         let Some(core) = self.core() else { return };
 
         // Raft publishes its stored state before it handles the first request.
-        let Ok(vote) = core.raft.with_raft_state(|state| *state.vote_ref()).await else {
+        let Ok(vote) = raft_state::query(&core.raft, |state| *state.vote_ref()).await else {
             return;
         };
         self.campaign_after_lease(core, vote.leader_id.voted_for)

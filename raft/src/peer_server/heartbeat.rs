@@ -15,7 +15,7 @@ use openraft::{
 };
 
 use super::{PeerHandler, RaftHandle};
-use crate::types::TypeConfig;
+use crate::{raft_state, types::TypeConfig};
 
 /// Marks an append stream as carrying heartbeats. Their responses do not prove durability, and
 /// their `prev_log_id` is the last entry that the follower acknowledged.
@@ -39,7 +39,7 @@ pub(super) async fn handle(
     };
 
     let mut response = pin!(raft.append_entries(request));
-    let renewed = raft.with_raft_state(move |state| {
+    let renewed = raft_state::query(&raft, move |state| {
         *state.vote_ref() == vote
             && state.vote_last_modified() >= Some(received)
             && state.log_ids.last().copied() >= previous

@@ -22,6 +22,7 @@ use crate::{
     codec::{CodecError, stored_membership_to_proto, vote_from_proto},
     network::wire,
     peers::Peers,
+    raft_state,
     types::{NodeId, TypeConfig, Vote},
 };
 
@@ -134,7 +135,7 @@ fn disk_stalled_status() -> Status {
 /// Returns the vote of the leader that transfers leadership to `candidate`, if this node follows it.
 /// A transfer's target campaigns in the term after that leader's, and a term has only one leader.
 async fn transferring_leader(raft: &RaftHandle, candidate: Vote) -> Result<Option<Vote>, Status> {
-    let own = raft.with_raft_state(|state| *state.vote_ref());
+    let own = raft_state::query(raft, |state| *state.vote_ref());
     let own = own.await.map_err(raft_stopped_status)?;
 
     let is_previous_term = candidate.leader_id.term.checked_sub(1) == Some(own.leader_id.term);

@@ -21,6 +21,7 @@ use super::{
 use crate::{
     codec::{CodecError, check_format, snapshot_meta_from_proto, vote_from_proto},
     limits::SNAPSHOT_IDLE_MS,
+    raft_state,
     snapshot::{ImportError, SnapshotDir, SnapshotImport},
     types::{SnapshotMeta, TypeConfig, Vote},
 };
@@ -161,10 +162,11 @@ async fn check_against_local_state(
     vote: Vote,
     meta: &SnapshotMeta,
 ) -> Result<Option<Vote>, Status> {
-    let (local_vote, committed) = raft
-        .with_raft_state(|state| (*state.vote_ref(), state.local_committed().copied()))
-        .await
-        .map_err(raft_stopped_status)?;
+    let (local_vote, committed) = raft_state::query(raft, |state| {
+        (*state.vote_ref(), state.local_committed().copied())
+    })
+    .await
+    .map_err(raft_stopped_status)?;
     if local_vote > vote {
         return Ok(Some(local_vote));
     }
