@@ -59,11 +59,19 @@ pub struct SmallLimits(BTreeMap<&'static str, u64>);
 
 impl SmallLimits {
     /// Shrinks about half of the limits.
-    pub fn choose(random: &Random) -> Self {
+    pub fn choose(random: &Random, has_distant_node: bool) -> Self {
         let groups = GROUPS.iter().filter(|_| random.chance(50));
         let limits = groups.flat_map(|group| group.iter().cloned());
         let values = limits.map(|(name, range)| (name, random.between(range)));
-        Self(values.collect())
+        let mut values: BTreeMap<_, _> = values.collect();
+
+        // Writers do not wait for a distant non-voter. With one entry in each request, a window per
+        // round trip is less than the workloads write, so that node would never catch up.
+        if has_distant_node && values.contains_key("APPEND_WINDOW_REQUESTS") {
+            values.remove("APPEND_BYTES_MAX");
+        }
+
+        Self(values)
     }
 
     /// Shrinks most of the queues that writes wait for.

@@ -180,7 +180,7 @@ impl Plan {
             // A read lease relies on a clock that keeps running.
             confirms_reads_by_quorum: faults.contains(&Fault::Freeze) || random.chance(5),
             limits: if random.chance(40) {
-                SmallLimits::choose(random)
+                SmallLimits::choose(random, non_voters == 1)
             } else {
                 SmallLimits::default()
             },
