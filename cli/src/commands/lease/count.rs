@@ -6,12 +6,15 @@ use tenure_client::proto::CountLeasesBy;
 use super::super::common::{CommonArgs, Context, trim_slashes};
 use crate::{
     failure::{Failure, code},
-    output::{lease_count_report, print_warnings},
+    output::{Format, lease_count_report, print_warnings},
     progress::{Progress, Unit},
 };
 
 const TOKENS_LEFT_OUT: &str = "\nThis count leaves out tokens. To count them, use \
-     `tenure token count`, or the prefix auth/.";
+     `tenure token count`.";
+
+const TOKENS_NOT_GROUPED: &str = "\nLogins have no owning token or token role, so their group is \
+     blank. To group them, use `tenure token count` with -by=role or -by=entity.";
 
 /// Flags of `tenure lease count`.
 #[derive(Args, Clone, Debug)]
@@ -39,7 +42,7 @@ enum GroupBy {
     Token,
     /// The next path segment after the prefix
     Path,
-    /// The role that created the owning token
+    /// The token role that created the owning token. For login roles, use `token count`
     Role,
 }
 
@@ -70,8 +73,17 @@ pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8
         context.env,
         context.console,
     )?;
-    if prefix.is_empty() {
-        context.console.error(TOKENS_LEFT_OUT);
+
+    let output = &args.common.output;
+    if output.format(context.env)? == Format::Table && output.field.is_none() {
+        if prefix.is_empty() {
+            context.console.error(TOKENS_LEFT_OUT);
+        } else if prefix.split('/').next() == Some("auth")
+            && matches!(args.by, Some(GroupBy::Token | GroupBy::Role))
+            && total.groups.iter().any(|group| group.key.is_empty())
+        {
+            context.console.error(TOKENS_NOT_GROUPED);
+        }
     }
 
     Ok(code::OK)

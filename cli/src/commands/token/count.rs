@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     failure::{Failure, code},
+    output::Format,
     progress::{Progress, Unit},
 };
 
@@ -23,7 +24,11 @@ const SAMPLE_TIME: Duration = Duration::from_secs(3);
 
 pub(super) const HELP: &str = "Above 20,000 tokens, or if counting takes more than 3 seconds, the \
      result is an estimate from a uniform sample, which can miss small groups. Batch tokens are not \
-     stored, so they are not counted. Requires list and sudo on auth/token/accessors.";
+     stored, so they are not counted. Nor are the tokens of deleted entities. The result cannot be \
+     wrapped. Requires list and sudo on auth/token/accessors.";
+
+const TOKENS_LEFT_OUT: &str = "\nBatch tokens are not stored, so they are not counted. Nor are \
+     the tokens of deleted entities.";
 
 /// Flags of `tenure token count`.
 #[derive(Args, Clone, Debug)]
@@ -46,7 +51,14 @@ pub(crate) struct CountArgs {
 
 pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let output = &args.common.output;
-    output.format(context.env)?;
+    let format = output.format(context.env)?;
+    if args.common.wrap_ttl(context.env)?.is_some() {
+        return Err(Failure::local(
+            "Error: a token count cannot be wrapped, because the CLI adds it up from several \
+             responses; use -wrap-ttl=0",
+        ));
+    }
+
     let client = context.client(&args.common)?;
 
     let tally = count(args.by, args.exact, async |page_token: String| {
@@ -57,7 +69,10 @@ pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8
 
     let report = tally.report(args.top, client.last_request_id());
     output.show(&report, context.env, context.console)?;
-    context.console.error(&tally.notes(args.top));
+    if format == Format::Table && output.field.is_none() {
+        context.console.error(TOKENS_LEFT_OUT);
+    }
+
     Ok(code::OK)
 }
 

@@ -22,7 +22,7 @@ const PAGE_ROWS: u32 = 500;
 /// Flags of `tenure token list`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ListArgs {
-    /// List only tokens created with this role
+    /// List only tokens created with this token role. Login roles, such as AppRole's, do not match
     #[arg(
         long,
         value_name = "NAME",

@@ -16,7 +16,7 @@ const SMALL_GROUP_TOKENS: u64 = 3;
 pub(super) enum GroupBy {
     /// The path that issued the token
     Path,
-    /// The token role, or else the role of the login
+    /// The token role, or else the role of the login. `token list -role` matches only token roles
     Role,
     /// The token's entity
     Entity,
@@ -123,20 +123,23 @@ impl Tally {
             table.push_str(&columns(&["Tokens", "Path", "Role", "Entity"], &rows));
         }
 
+        let warnings = self.warnings(top);
         Report {
             table,
-            document: Envelope::data(data.clone()).with_request_id(request_id),
+            document: Envelope::data(data.clone())
+                .with_ttl_and_warnings(0, &warnings)
+                .with_request_id(request_id),
             fields: data,
-            warnings: Vec::new(),
+            warnings,
         }
     }
 
-    /// Describes the tokens that the output leaves out.
-    pub(super) fn notes(&self, top: usize) -> String {
-        let mut notes = Vec::new();
+    /// Returns the warnings about a sampled or truncated result.
+    fn warnings(&self, top: usize) -> Vec<String> {
+        let mut warnings = Vec::new();
 
         if self.sample_share.is_some() {
-            notes.push(format!(
+            warnings.push(format!(
                 "This is an estimate from a sample of {} tokens. It can miss small groups, of up to \
                  about {} tokens. Use -exact to count them all.",
                 self.counted,
@@ -144,13 +147,12 @@ impl Tally {
             ));
         }
         if self.groups.len() > top {
-            notes.push(format!(
+            warnings.push(format!(
                 "More groups exist: the output was truncated at -top={top}."
             ));
         }
-        notes.push("Batch tokens are not stored, so they are not counted.".to_owned());
 
-        format!("\n{}", notes.join("\n"))
+        warnings
     }
 
     fn scale(&self, count: u64) -> u64 {
@@ -224,10 +226,10 @@ mod tests {
     #[test]
     fn only_a_sample_is_labelled_as_an_estimate() {
         let exact = tally(GroupBy::Role);
-        assert!(!exact.notes(10).contains("estimate"));
+        assert!(exact.warnings(10).is_empty());
 
         let sample = exact.into_sample(0.01);
         assert_eq!(largest_row(&sample), "~600 auth/a/login web e1");
-        assert!(sample.notes(10).contains("up to about 300 tokens"));
+        assert!(sample.warnings(10)[0].contains("up to about 300 tokens"));
     }
 }

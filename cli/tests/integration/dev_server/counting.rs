@@ -19,10 +19,20 @@ fn token_count_finds_the_tokens_that_lease_count_leaves_out() {
     );
 
     assert_eq!(
-        server.run("tenure token count -exact -field=token_count"),
+        server.run("tenure token count -exact -field=token_count 2>&1"),
         "3"
     );
     server.assert_fails("tenure token count", 0, "Batch tokens are not stored");
+
+    server.assert_fails("tenure token count -wrap-ttl=1m", 1, "cannot be wrapped");
+    server.assert_fails("tenure lease count -by=role auth/", 0, "group is blank");
+
+    let json = server.run("tenure token count -by=path -top=1 -format=json 2>&1");
+    let document: serde_json::Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(
+        document["warnings"][0],
+        "More groups exist: the output was truncated at -top=1."
+    );
 
     for by in ["path", "role", "entity"] {
         let row = server.run(&format!("tenure token count -by={by} -top=1 | tail -1"));
