@@ -41,8 +41,8 @@ fn a_user_is_revoked_before_a_bulk_cleanup_reaches_its_lease() {
         let mut everything = open_watch(watch(&root, "", None)).await?;
         root.revoke_prefix("auth/token/create").await?;
 
-        // The prefix and the lease have one event each.
-        let events = summaries(&read_events(&mut everything, TOKENS + 2).await?);
+        // Each stored token has one event, and so has the lease.
+        let events = summaries(&read_events(&mut everything, TOKENS + 1).await?);
         let position = events.iter().position(|event| event.contains(&user.lease));
         ensure!(position.is_some_and(|at| at < TOKENS), "the lease's event came at {position:?}");
 
