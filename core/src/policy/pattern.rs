@@ -174,20 +174,19 @@ pub(super) enum Tail {
     },
 }
 
+/// Returns sample paths for a trailing `*` after `start`. It matches at any depth, and other rules can
+/// override it at some depths only, so there is one for each of the first nine.
+fn expand_glob(start: &str) -> Vec<String> {
+    (0..9)
+        .map(|depth| [start, SAMPLE_SEGMENT, &SLASH_SAMPLE_SEGMENT.repeat(depth)].concat())
+        .collect()
+}
+
 impl Tail {
     /// Returns sample paths at or under `prefix` that represent everything the pattern matches
     /// there, with [`SAMPLE_SEGMENT`] in place of wildcards. The result is empty if nothing
     /// matches. `prefix` must end in a slash.
     pub fn samples_under(&self, head: &str, prefix: &str) -> Vec<String> {
-        // A trailing `*` matches at any depth, so sample one shallow path and one deeply nested
-        // path.
-        let expand_glob = |start: &str| {
-            vec![
-                [start, SAMPLE_SEGMENT].concat(),
-                [start, SAMPLE_SEGMENT, &SLASH_SAMPLE_SEGMENT.repeat(8)].concat(),
-            ]
-        };
-
         let Self::Segments { segments, glob } = self else {
             let longer = if head.starts_with(prefix) {
                 head

@@ -417,6 +417,11 @@ fn any_capability_under_a_prefix_counts_as_access() {
             &["kv/b"],
         ),
         (read_rule("+/a") + &deny_rule("kv/a"), &["b"], &["kv"]),
+        (
+            read_rule("*") + &deny_rule("kv/+") + &deny_rule("kv/+/+/*"),
+            &["kv", "kv/a"],
+            &["kv/a/b"],
+        ),
     ] {
         let acl = acl(&[&rules]);
         for prefix in matching {
@@ -437,8 +442,10 @@ fn shadowing_check_is_bounded() {
         let grants: String = (0..count)
             .map(|n| read_rule(&format!("kv/+/a{n}x*")))
             .collect();
-        let below = ["kv/+/+", &"/+".repeat(8)].concat();
-        acl(&[&(grants + &deny_rule("kv/+/+") + &deny_rule(&below))])
+        let denials: String = (2..=10)
+            .map(|depth| deny_rule(&format!("kv{}", "/+".repeat(depth))))
+            .collect();
+        acl(&[&(grants + &denials)])
     };
     assert!(!shadowed(ACL_SHADOW_CHECKS_MAX).allows_any_under("kv"));
     // A rule beyond the limit is assumed to apply.
