@@ -40,6 +40,32 @@ pub(crate) async fn copy(migration: &Migration, mount: &Mount) {
     }
 }
 
+/// Copies the settings of a kv version 2 mount. Their path is also the name of the secret
+/// `config`, so they get another name.
+pub(crate) async fn copy_kv_config(migration: &Migration, mount: &Mount) {
+    let path = format!("{}config", mount.path);
+    let name = format!("{}/config", mount.api_path());
+    let copy = async {
+        // Earlier releases recorded the settings under their path.
+        let paths = migration.state.get(&path).and_then(|entry| entry.paths);
+        if paths.is_some_and(|(source, _)| source == path) {
+            migration.state.set(&path, None)?;
+        }
+
+        let mut fields = migration.source.fields(&path).await?;
+        fields::limit_versions(migration, &name, &mut fields);
+        let mut record = Record {
+            name: name.clone(),
+            source_path: None,
+            defaults: Some(json!({})),
+            ..Record::at(&path, fields)
+        };
+        Ok(record.copy(migration).await?.0)
+    };
+
+    migration.copy(Kind::Settings, &name, copy).await;
+}
+
 impl Contents<'_> {
     async fn copy_engine(&self) {
         let migration = self.migration;
@@ -47,7 +73,7 @@ impl Contents<'_> {
         match mount.backend.as_str() {
             "kv" => {
                 if mount.is_versioned {
-                    self.copy_kv_config().await;
+                    copy_kv_config(migration, mount).await;
                 }
                 kv::copy(migration, mount).await;
             }
@@ -86,33 +112,6 @@ impl Contents<'_> {
             }
             _ => {}
         }
-    }
-
-    /// Copies the settings of a kv version 2 mount. Their path is also the name of the secret
-    /// `config`, so they get another name.
-    async fn copy_kv_config(&self) {
-        let migration = self.migration;
-        let path = format!("{}config", self.mount.path);
-        let name = format!("{}/config", self.mount.api_path());
-        let copy = async {
-            // Earlier releases recorded the settings under their path.
-            let paths = migration.state.get(&path).and_then(|entry| entry.paths);
-            if paths.is_some_and(|(source, _)| source == path) {
-                migration.state.set(&path, None)?;
-            }
-
-            let mut fields = migration.source.fields(&path).await?;
-            fields::limit_versions(migration, &name, &mut fields);
-            let mut record = Record {
-                name: name.clone(),
-                source_path: None,
-                defaults: Some(json!({})),
-                ..Record::at(&path, fields)
-            };
-            Ok(record.copy(migration).await?.0)
-        };
-
-        migration.copy(Kind::Settings, &name, copy).await;
     }
 
     async fn copy_pki(&self) {

@@ -70,6 +70,11 @@ fn pair_name(
         let message = "Error: the target is not a Tenure server; check TENURE_ADDR or -address";
         return Err(SetupError::Local(message.to_owned()));
     }
+    if target.snapshot_time.is_some() {
+        let message = "Error: the target is a read-only snapshot; select the snapshot with \
+            VAULT_ADDR and VAULT_TOKEN, and the cluster with TENURE_ADDR and TENURE_TOKEN";
+        return Err(SetupError::Local(message.to_owned()));
+    }
     if source.cluster_id == target.cluster_id {
         let message = "Error: the source and the target are the same cluster";
         return Err(SetupError::Local(message.to_owned()));
@@ -78,7 +83,14 @@ fn pair_name(
         "" | "root" => String::new(),
         namespace => format!("-{}", hex::encode(namespace)),
     };
-    let name = format!("{}{namespace}-to-{}", source.cluster_id, target.cluster_id);
+
+    // A snapshot gets a new cluster ID whenever it is opened, but a copy must be able to resume.
+    let origin = match &source.snapshot_time {
+        Some(time) => format!("snapshot-{time}"),
+        None => source.cluster_id.clone(),
+    };
+
+    let name = format!("{origin}{namespace}-to-{}", target.cluster_id);
     Ok(name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-"))
 }
 
@@ -125,6 +137,7 @@ mod tests {
             cluster_id: id.to_owned(),
             version: String::new(),
             tenure_version: is_tenure.then(String::new),
+            snapshot_time: None,
         };
         let (vault, tenure) = (status("../v", false), status("t", true));
         assert_eq!(pair_name(&vault, "", &tenure).unwrap(), "---v-to-t");

@@ -17,6 +17,7 @@ use crate::{
     kv_plan::{History, PLACEHOLDER, Plan, VERSIONS_MAX, Version},
     migration::Migration,
     mounts::Mount,
+    recovery,
     report::{Kind, Outcome},
     state::Entry,
 };
@@ -31,10 +32,20 @@ const SETTINGS: [&str; 5] = [
 ];
 
 pub(crate) async fn copy(migration: &Migration, mount: &Mount) {
-    let mut directory = mount.path.clone();
+    let paths = migration.walk(&mount.path, &list_path(mount)).await;
+    copy_secrets(migration, mount, &paths).await;
+}
+
+/// Returns the path under which a mount lists its secrets.
+pub(crate) fn list_path(mount: &Mount) -> String {
+    let endpoint = if mount.is_versioned { "metadata/" } else { "" };
+    format!("{}{endpoint}", mount.path)
+}
+
+/// Copies the secrets at these paths, which are relative to the mount.
+pub(crate) async fn copy_secrets(migration: &Migration, mount: &Mount, paths: &[String]) {
     let mut mount_limit = 0;
     if mount.is_versioned {
-        directory.push_str("metadata/");
         let read = read_version_limit(migration, mount);
         let Some(limit) = migration.step(&mount.path, read).await else {
             return;
@@ -53,17 +64,18 @@ pub(crate) async fn copy(migration: &Migration, mount: &Mount) {
             mount_limit,
         };
         let copy = async {
-            if mount.is_versioned {
-                secret.copy().await
-            } else {
+            if !mount.is_versioned {
                 copy_unversioned(migration, &name).await
+            } else if migration.source.is_snapshot {
+                secret.recover().await
+            } else {
+                secret.copy().await
             }
         };
         migration.copy(Kind::Secrets, &name, copy).await;
     };
 
-    let paths = migration.walk(&mount.path, &directory).await;
-    migration.for_each(&mount.path, &paths, copy_one).await;
+    migration.for_each(&mount.path, paths, copy_one).await;
 }
 
 /// Returns `max_versions` of Tenure's mount.
@@ -115,7 +127,12 @@ async fn copy_unversioned(migration: &Migration, path: &str) -> Result<Outcome> 
     };
 
     let paths = Some((path.to_owned(), path.to_owned()));
-    if let Some(outcome) = migration.resolve(path, &observed, paths.clone())? {
+    let decided = if migration.source.is_snapshot {
+        recovery::resolve(migration, observed.comparison)?
+    } else {
+        migration.resolve(path, &observed, paths.clone())?
+    };
+    if let Some(outcome) = decided {
         return Ok(outcome);
     }
 
@@ -258,6 +275,54 @@ impl VersionedSecret<'_> {
             paths,
         )?;
         Ok(Outcome::written(found.is_some()))
+    }
+
+    /// Copies the secret from a snapshot. It has a state entry only while its copy is unfinished.
+    /// A failed copy is not deleted, because that could delete a client's concurrent write.
+    async fn recover(&self) -> Result<Outcome> {
+        let migration = self.migration;
+        let name = self.name;
+        let path = self.endpoint("metadata");
+
+        let metadata = migration.source.read(&path).await?;
+        let mut source = parse_history(&metadata.ok_or_else(Error::source_changed)?)?;
+        self.load_source(&mut source).await?;
+        if recovery::report_if_unreadable(migration, name, &source) {
+            return Ok(Outcome::Skipped);
+        }
+
+        let found = migration.target.read(&path).await?;
+        let target = self.load_target(found.as_ref()).await?;
+        let plan = Plan::new(&source, &target);
+
+        let can_resume =
+            migration.state.get(name).is_some() && recovery::is_partial_copy(&source, &target);
+        let comparison = if can_resume {
+            Comparison::Missing
+        } else {
+            compare_history(found.is_some(), &plan)
+        };
+
+        let decided = recovery::resolve(migration, comparison)?;
+        if comparison == Comparison::Missing {
+            recovery::report_deletions(migration, name, &source);
+        }
+        if let Some(outcome) = decided {
+            return Ok(outcome);
+        }
+
+        migration.state.set(name, Some(Entry::default()))?;
+        self.write(&source, found.is_some().then_some(&target), &plan)
+            .await
+            .map_err(|error| Error {
+                remedy: "Tenure may serve an old version or a placeholder as the current one. \
+                    Fix the cause, and run the command again to finish the copy."
+                    .into(),
+                ..error
+            })?;
+
+        migration.state.set(name, None)?;
+        Ok(Outcome::Created)
     }
 
     /// Deletes the versions that a rejected copy has written.

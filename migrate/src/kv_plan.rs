@@ -150,6 +150,7 @@ impl Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::recovery::is_partial_copy;
 
     /// Parses one letter per version: `-` pruned, `x` destroyed, `d` deleted, `p` a placeholder,
     /// `T` the data `a` with a scheduled deletion, and any other letter that data.
@@ -205,6 +206,32 @@ mod tests {
             (plan.append, plan.destroy, plan.undelete),
             (4..=5, vec![1, 2], vec![3])
         );
+    }
+
+    #[test]
+    fn a_copy_from_a_snapshot_resumes_only_over_its_own_versions() {
+        let source = history("-ab");
+
+        for target in ["", "p", "pa", "pT", "pab", "xab"] {
+            assert!(is_partial_copy(&source, &history(target)), "{target}");
+        }
+
+        for target in ["c", "pc", "pd", "px", "pabc"] {
+            assert!(!is_partial_copy(&source, &history(target)), "{target}");
+        }
+    }
+
+    #[test]
+    fn a_copy_from_a_snapshot_resumes_only_over_its_own_settings() {
+        let mut source = history("abc");
+        source.settings.insert("max_versions".into(), 2_u64.into());
+
+        for (limit, expected) in [(2_u64, true), (3, true), (4, false)] {
+            let mut target = history("a");
+            target.settings.insert("max_versions".into(), limit.into());
+
+            assert_eq!(is_partial_copy(&source, &target), expected, "{limit}");
+        }
     }
 
     #[test]

@@ -5,6 +5,8 @@
 //! An object is withheld if one that restricts it has failed (`dependencies`), or if its logins
 //! would lose their second factor (`mfa`). At the end, `access` compares the capabilities on both
 //! servers. A dry run first writes everything to a temporary server ([`Migrator::rehearse`]).
+//!
+//! `only` copies selected kv secrets instead, and `recovery` has the rules for a snapshot source.
 
 #![forbid(unsafe_code)]
 
@@ -31,8 +33,10 @@ mod mfa;
 mod migration;
 mod migrator;
 mod mounts;
+mod only;
 mod policies;
 mod record;
+mod recovery;
 mod report;
 mod server;
 mod source;

@@ -33,6 +33,8 @@ pub struct Options {
     pub overwrite_path: Vec<String>,
     /// Whether to delete unchanged copies of objects that the source no longer has.
     pub prune: bool,
+    /// The kv secrets, directories and mounts to copy. If empty, everything is copied.
+    pub only: Vec<String>,
     /// The paths to skip.
     pub exclude: Vec<String>,
     /// Whether to copy logins even if they lose their second factor.

@@ -13,7 +13,7 @@ use crate::{
     mfa::LoginMfa,
     migration::{Migration, Options},
     mounts::{self, Mount},
-    policies,
+    only, policies, recovery,
     report::Report,
     state::State,
     system_settings,
@@ -27,7 +27,8 @@ impl Migrator {
     /// Opens the state file, which records what earlier runs copied.
     ///
     /// # Errors
-    /// The file is unreadable, is in use, or belongs to other clusters.
+    /// The options are invalid for this source, or the file is unreadable, is in use, or belongs to
+    /// other clusters.
     pub fn open(
         clusters: Clusters,
         state_file: &Path,
@@ -39,6 +40,11 @@ impl Migrator {
             mut target,
             state_key,
         } = clusters;
+
+        if source.is_snapshot {
+            recovery::check_options(&options)?;
+        }
+        only::check_options(&options)?;
 
         let state =
             State::open(state_file, &pair, &state_key, options.dry_run).map_err(|error| {
@@ -98,7 +104,12 @@ impl Migrator {
         rehearsal.is_rehearsal = true;
 
         progress("Rehearsing on a temporary server");
-        copy_all(&rehearsal).await;
+        if rehearsal.options.only.is_empty() {
+            copy_all(&rehearsal).await;
+        } else {
+            only::copy(&rehearsal).await;
+        }
+
         if let Some(error) = rehearsal.fatal_error() {
             dry_run
                 .step::<()>("The rehearsal", async { Err(error) })
@@ -110,11 +121,13 @@ impl Migrator {
         Ok(())
     }
 
-    /// Copies the source, lists what remains there, and compares access.
+    /// Copies the source. A full migration also lists what remains there, and compares access.
     pub async fn run(self) -> Report {
         let migration = self.0;
 
-        if let Some(mounts) = copy_all(&migration).await {
+        if !migration.options.only.is_empty() {
+            only::copy(&migration).await;
+        } else if let Some(mounts) = copy_all(&migration).await {
             leftovers::report_unsupported(&migration).await;
             system_settings::report(&migration).await;
             leftovers::handle_deleted(&migration, &mounts).await;

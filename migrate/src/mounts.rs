@@ -16,6 +16,8 @@ use crate::{
     report::{Kind, Outcome},
 };
 
+/// The step that lists the mounts. Its name is not a path, so that `-exclude` cannot skip it.
+pub(crate) const LIST_STEP: &str = "The list of mounts";
 /// The types of mounts whose contents are copied.
 const ENGINES: [&str; 7] = ["aws", "database", "kv", "pki", "ssh", "totp", "transit"];
 const AUTH_METHODS: [&str; 9] = [
@@ -104,6 +106,13 @@ impl Mount {
         is_set(&self.entry, ALIAS_CASE) || config.is_some_and(|config| config[ALIAS_CASE] == true)
     }
 
+    /// Returns its tunable settings.
+    pub fn settings(&self) -> Fields {
+        let mut fields = self.entry.clone();
+        flatten_settings(&mut fields);
+        fields
+    }
+
     pub fn is_auth(&self) -> bool {
         self.path.starts_with("auth/")
     }
@@ -120,27 +129,34 @@ pub(crate) fn is_login_type(name: &str) -> bool {
     name == "oidc" || name != "token" && AUTH_METHODS.contains(&name)
 }
 
+/// Returns the source's and Tenure's mounts in a table, with `prefix` before their paths.
+pub(crate) async fn read_tables(
+    migration: &Migration,
+    table: &str,
+    prefix: &str,
+) -> Result<(Vec<Mount>, Vec<Mount>)> {
+    let tables = [
+        migration.source.read(table).await?,
+        migration.target.read(table).await?,
+    ];
+
+    let [source, target] = tables.map(|table| -> Result<Vec<Mount>> {
+        let entries: BTreeMap<String, Fields> = table.ok_or_else(Error::malformed)?.parse()?;
+        Ok(entries
+            .into_iter()
+            .map(|(path, entry)| Mount::new(format!("{prefix}{path}"), entry))
+            .collect())
+    });
+    Ok((source?, target?))
+}
+
 /// Copies the mounts, and returns all of the source's. Returns `None` if they cannot be listed.
 pub(crate) async fn copy(migration: &Migration) -> Option<Vec<Mount>> {
     let mut mounts = Vec::new();
     let mut existing = BTreeMap::new();
     for (table, prefix) in [("sys/mounts", ""), ("sys/auth", "auth/")] {
-        let read = async {
-            let tables = [
-                migration.source.read(table).await?,
-                migration.target.read(table).await?,
-            ];
-            let [source, target] = tables.map(|table| -> Result<Vec<Mount>> {
-                let entries: BTreeMap<String, Fields> =
-                    table.ok_or_else(Error::malformed)?.parse()?;
-                let mount = |(path, entry)| Mount::new(format!("{prefix}{path}"), entry);
-                Ok(entries.into_iter().map(mount).collect())
-            });
-            Ok((source?, target?))
-        };
-
-        // The name is not a path, so that `-exclude` cannot skip this step.
-        let (source, target) = migration.step("The list of mounts", read).await?;
+        let read = read_tables(migration, table, prefix);
+        let (source, target) = migration.step(LIST_STEP, read).await?;
         mounts.extend(source);
         existing.extend(target.into_iter().map(|mount| (mount.path.clone(), mount)));
     }
@@ -183,7 +199,7 @@ pub(crate) async fn copy(migration: &Migration) -> Option<Vec<Mount>> {
 }
 
 /// Gives a mount the settings with which Tenure accepts it, and treats it as the source does.
-fn adapt(migration: &Migration, mount: &mut Mount) {
+pub(crate) fn adapt(migration: &Migration, mount: &mut Mount) {
     if mount.is_auth() && mount.backend != "token" && !migration.source.is_tenure {
         mount.entry.insert(ALIAS_CASE.into(), true.into());
     }
@@ -212,7 +228,11 @@ fn adapt(migration: &Migration, mount: &mut Mount) {
     }
 }
 
-async fn create(migration: &Migration, mount: &Mount, existing: Option<&Mount>) -> Result<Outcome> {
+pub(crate) async fn create(
+    migration: &Migration,
+    mount: &Mount,
+    existing: Option<&Mount>,
+) -> Result<Outcome> {
     let supported: &[&str] = if mount.is_auth() {
         &AUTH_METHODS
     } else {
@@ -294,9 +314,8 @@ async fn create(migration: &Migration, mount: &Mount, existing: Option<&Mount>) 
     Ok(Outcome::Created)
 }
 
-async fn tune(migration: &Migration, mount: &Mount, is_new: bool) {
-    let mut fields = mount.entry.clone();
-    flatten_settings(&mut fields);
+pub(crate) async fn tune(migration: &Migration, mount: &Mount, is_new: bool) {
+    let mut fields = mount.settings();
     if mount.backend == "token" {
         fields.remove("description");
     }

@@ -92,7 +92,7 @@ pub struct Report {
     pub dry_run: bool,
     /// Whether nothing failed, and nobody has more access than on the source.
     pub success: bool,
-    /// Whether every copy was read back, and access is the same on both servers.
+    /// Whether every copy was read back, and any compared access is the same on both servers.
     pub verified: bool,
     /// The number of entities, users and roles whose access was compared.
     pub access_compared: u64,

@@ -20,6 +20,8 @@ pub(crate) struct Source {
     http: Rc<Http>,
     /// Whether it is Tenure, whose defaults for aliases and templates differ from Vault's.
     pub is_tenure: bool,
+    /// Whether it is an open snapshot.
+    pub is_snapshot: bool,
     /// Its major and minor version, if it reports them.
     pub version: Option<(u32, u32)>,
 }
@@ -30,6 +32,7 @@ impl Source {
         Self {
             http: Rc::new(http),
             is_tenure: status.tenure_version.is_some(),
+            is_snapshot: status.snapshot_time.is_some(),
             version: numbers.next().flatten().zip(numbers.next().flatten()),
         }
     }

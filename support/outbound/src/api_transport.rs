@@ -33,6 +33,8 @@ pub struct SealStatus {
     pub version: String,
     /// Present only if the node runs Tenure.
     pub tenure_version: Option<String>,
+    /// When the snapshot was saved. Present only if the node serves an open snapshot.
+    pub snapshot_time: Option<String>,
 }
 
 /// The nodes of a cluster, and the credentials to send to them.

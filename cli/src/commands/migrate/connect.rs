@@ -18,7 +18,8 @@ use crate::{
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Source")]
 pub(super) struct SourceArgs {
-    /// Address of the Vault or OpenBao server. Environment: BAO_ADDR or VAULT_ADDR
+    /// Address of the Vault or OpenBao server, or of an open snapshot. Environment: BAO_ADDR or
+    /// VAULT_ADDR
     #[arg(long, value_name = "URL")]
     source_address: Option<String>,
 

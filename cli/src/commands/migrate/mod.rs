@@ -33,6 +33,9 @@ access than on the source.
 TOTP methods and login enforcements are copied, and the report lists who must enroll again. Logins
 that would lose their second factor are withheld, even if -exclude skips their enforcement.
 
+If the source is an open snapshot, -only is required, and nothing that exists in Tenure is changed.
+The flags -overwrite, -overwrite-path and -prune are then rejected.
+
 A dry run rehearses the migration on a temporary server, which stores its encrypted data in TMPDIR.";
 
 /// Flags of `tenure migrate`.
@@ -60,6 +63,11 @@ struct CopyArgs {
     /// Report what would be copied, and write nothing
     #[arg(long)]
     dry_run: bool,
+
+    /// Copy only this kv secret, directory or mount, and everything under it. An existing mount
+    /// keeps its settings. Can be repeated
+    #[arg(long, value_name = "PATH")]
+    only: Vec<String>,
 
     /// Also replace objects that were created, changed or deleted in Tenure. Mounts, transit key
     /// versions and credentials that you wrote are never replaced
@@ -97,6 +105,7 @@ impl From<CopyArgs> for Options {
             overwrite: args.overwrite,
             overwrite_path: args.overwrite_path,
             prune: args.prune,
+            only: args.only,
             exclude: args.exclude,
             allow_missing_mfa: args.allow_missing_mfa,
             parallel: args.parallel,
@@ -117,6 +126,7 @@ impl From<SetupError> for Failure {
 pub(crate) async fn run(args: MigrateArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     args.output.format(context.env)?;
     let dry_run = args.options.dry_run;
+    let is_full = args.options.only.is_empty();
     if dry_run && !cfg!(feature = "server") {
         return Err(super::needs_server_build("migrate -dry-run"));
     }
@@ -139,7 +149,7 @@ pub(crate) async fn run(args: MigrateArgs, context: &mut Context<'_>) -> Result<
         server.stop().await;
     }
 
-    let output = Report::flat(report::render(&result), &result)?;
+    let output = Report::flat(report::render(&result, is_full), &result)?;
     args.output.show(&output, context.env, context.console)?;
 
     if result.success {

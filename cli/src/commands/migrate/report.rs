@@ -4,16 +4,17 @@ use tenure_migrate::{Counts, Finding, Level, Report};
 
 use crate::output::{columns, escape_controls};
 
-pub(super) fn render(report: &Report) -> String {
+/// `is_full` is false with `-only`, which neither compares access nor prunes.
+pub(super) fn render(report: &Report, is_full: bool) -> String {
     format!(
         "{}{}\n{}\n",
         finding_sections(&report.findings),
-        count_table(report),
-        verdict(report)
+        count_table(report, is_full),
+        verdict(report, is_full)
     )
 }
 
-fn count_table(report: &Report) -> String {
+fn count_table(report: &Report, is_full: bool) -> String {
     let rows = report.counts.iter().map(|(kind, counts)| {
         let Counts {
             created,
@@ -33,6 +34,9 @@ fn count_table(report: &Report) -> String {
     };
     let header = ["Kind", create, update, "Unchanged", "Skipped", "Failed"];
     let table = columns(&header, &rows.collect::<Vec<_>>());
+    if !is_full {
+        return table;
+    }
 
     let table = format!(
         "{table}\nEntities, users and roles whose access was compared: {}\n",
@@ -44,7 +48,7 @@ fn count_table(report: &Report) -> String {
     }
 }
 
-fn verdict(report: &Report) -> &'static str {
+fn verdict(report: &Report, is_full: bool) -> &'static str {
     match (
         report.dry_run,
         report.findings.last().map(|finding| finding.level),
@@ -64,6 +68,8 @@ fn verdict(report: &Report) -> &'static str {
             "The data was copied, but access differs. Review the lists above before you move \
              clients."
         }
+        (false, None) if !is_full => "Success! Every copy was verified.",
+        (false, _) if !is_full => "Every copy was verified, but review the lists above.",
         (false, _) => {
             "Success! Every copy was verified. Review the lists above before you move clients."
         }

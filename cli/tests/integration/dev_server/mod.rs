@@ -8,6 +8,7 @@ mod files;
 mod input;
 mod mfa;
 mod migrate;
+mod migrate_only;
 mod run;
 mod scripting;
 mod sessions;
@@ -50,6 +51,7 @@ tenure kv put secret/app password=canary
 struct DevServer {
     process: Child,
     address: String,
+    unseal_key: String,
     home: TempDir,
 }
 
@@ -77,10 +79,12 @@ impl DevServer {
         let mut server = Self {
             process,
             address: String::new(),
+            unseal_key: String::new(),
             home,
         };
         let banner = BufReader::new(server.process.stdout.as_mut().unwrap());
-        let address = banner.lines().map_while(Result::ok).find_map(|line| {
+        let mut lines = banner.lines().map_while(Result::ok);
+        let address = lines.find_map(|line| {
             let address = line.trim().strip_prefix("export TENURE_ADDR=")?;
             Some(address.trim_matches('\'').to_owned())
         });
@@ -90,6 +94,9 @@ impl DevServer {
                 std::fs::read_to_string(&log).unwrap()
             )
         });
+
+        let key = lines.find_map(|line| line.strip_prefix("Unseal key: ").map(str::to_owned));
+        server.unseal_key = key.unwrap();
         server
     }
 
