@@ -14,6 +14,8 @@ export interface SealStatus {
   recovery_seal: boolean;
   cluster_name?: string;
   tenure_version: string;
+  /** When the snapshot was saved. Present only if the node serves an open snapshot. */
+  snapshot_time?: string;
 }
 
 export const node = new Store<{ seal?: SealStatus; unreachable: boolean }>({ unreachable: false });
@@ -22,7 +24,11 @@ let latestRequest = 0;
 let clockOffset = 0;
 
 /** Returns the node's time in milliseconds, to about a second. The browser's clock may be wrong. */
-export const nodeTime = () => Date.now() + clockOffset;
+export function nodeTime(): number {
+  // A snapshot's clock is frozen.
+  const frozen = node.value.seal?.snapshot_time;
+  return frozen ? Date.parse(frozen) : Date.now() + clockOffset;
+}
 
 function parse(response: Response): Promise<SealStatus> | undefined {
   clockOffset = Date.parse(response.headers.get("Date") ?? "") - Date.now() || 0;

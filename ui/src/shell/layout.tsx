@@ -7,6 +7,7 @@ import { node } from "../api/node";
 import { Button } from "../components/controls";
 import { Icon } from "../components/icon";
 import { Page } from "../components/page";
+import { SnapshotNotice } from "../components/snapshot-notice";
 import { Empty, ErrorState, Notice } from "../components/states";
 import { href, navigate, useRoute } from "../lib/router";
 import { useStore } from "../lib/store";
@@ -84,6 +85,7 @@ export function Layout() {
         <Account />
       </aside>
       <main ref={main} tabIndex={-1}>
+        <SnapshotNotice />
         {unreachable && (
           <Notice tone="warning">This node is not responding. The console reconnects when it is back.</Notice>
         )}

@@ -50,7 +50,7 @@ export class Context {
   }
 
   /** Opens `/ui/<path>` in a new browser profile, signed out. */
-  async visit(path: string, node: Node = this.cluster.nodes[0]): Promise<Page> {
+  async visit(path: string, node: { url: string } = this.cluster.nodes[0]): Promise<Page> {
     this.origins.add(node.url);
     const profile = await newProfile(this.browser, this.origins, this.problems, options.dist ?? false);
     this.profiles.push(profile);

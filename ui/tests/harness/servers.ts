@@ -236,6 +236,35 @@ export class Cluster {
     return execFileSync("bash", ["-c", command], { cwd, env, encoding: "utf8" });
   }
 
+  /** Saves a snapshot, and serves it until `close` is called. */
+  async openSnapshot(): Promise<{ url: string; token: string; close: () => Promise<void> }> {
+    const directory = mkdtempSync(join(scratch, "snapshot-"));
+    const file = join(directory, "backup.snap");
+    this.shell(`tenure operator raft snapshot save '${file}'`);
+
+    const child = spawn(this.binary, ["operator", "raft", "snapshot", "open", file], { env: { TMPDIR: directory } });
+    children.add(child);
+    child.stdin.end(`${this.unsealKeys.slice(0, 2).join("\n")}\n`);
+
+    let output = "";
+    let errors = "";
+    child.stdout.on("data", (chunk: Buffer) => (output += chunk.toString()));
+    child.stderr.on("data", (chunk: Buffer) => (errors += chunk.toString()));
+
+    const exported = until("the snapshot opens", () => /ADDR=(\S+)\n.*TOKEN=(\S+)\n/.exec(output));
+    const [, url = "", token = ""] = await exported.catch((cause: unknown) => {
+      throw new Error(`the snapshot did not open:\n${errors}`, { cause });
+    });
+
+    return {
+      url,
+      token,
+      async close() {
+        if (child.kill()) await once(child, "exit");
+      },
+    };
+  }
+
   /** Calls `task` for each index below `count`, 32 at a time. */
   async repeat(count: number, task: (index: number) => Promise<unknown>): Promise<void> {
     let next = 0;

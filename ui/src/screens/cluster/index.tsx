@@ -1,12 +1,14 @@
 // The cluster screen. Without any permission, it still shows the public status of the node that serves the page.
 import { localTime } from "../../api/clock";
+import { node } from "../../api/node";
 import { Badge, type Tone } from "../../components/controls";
 import { Card, Page } from "../../components/page";
-import { Async, Notice } from "../../components/states";
+import { Async, Empty, Notice } from "../../components/states";
 import { Facts, Time } from "../../components/values";
 import type { SealStatus } from "../../gen/tenure/v1/seal_pb";
 import { cli } from "../../lib/command";
 import { plural } from "../../lib/format";
+import { useStore } from "../../lib/store";
 import { RaiseVersion, ResumeExpiration, SealNode } from "./actions";
 import { Backups } from "./backups";
 import { Charts } from "./charts";
@@ -89,6 +91,16 @@ function SealAndVersion({ seal, state }: { seal: SealStatus; state: ClusterState
 }
 
 export function Cluster() {
+  if (!useStore(node).seal?.snapshot_time) return <RunningCluster />;
+
+  return (
+    <Page title="Cluster">
+      <Empty title="A snapshot has no running cluster" />
+    </Page>
+  );
+}
+
+function RunningCluster() {
   const state = useClusterState();
   const [label, tone] = health(state) ?? [];
   const { status, active } = state;

@@ -3,6 +3,7 @@ import { node } from "../../api/node";
 import { session, signOut, signOutNotice } from "../../api/session";
 import { Button } from "../../components/controls";
 import { Card } from "../../components/page";
+import { SnapshotNotice } from "../../components/snapshot-notice";
 import { Notice } from "../../components/states";
 import { hasHeldDrafts } from "../../lib/drafts";
 import { useStore } from "../../lib/store";
@@ -21,6 +22,7 @@ export function EntryFrame({ title, children }: { title: string; children: Compo
       </div>
       <Card>
         <h1>{title}</h1>
+        <SnapshotNotice />
         {unreachable && <Notice tone="warning">This node is not responding.</Notice>}
         {!isSecureContext && (
           <Notice tone="warning">

@@ -3,6 +3,7 @@ import { useLayoutEffect, useState } from "preact/hooks";
 import { ApiError } from "../../api/errors";
 import { type Envelope, write } from "../../api/http";
 import { type Mount, visibleMounts } from "../../api/mounts";
+import { node } from "../../api/node";
 import { signIn } from "../../api/token";
 import { Button, Form, Segments, TextField } from "../../components/controls";
 import { ErrorNotice, Loading } from "../../components/states";
@@ -125,6 +126,7 @@ export function SignIn() {
       ),
     [],
   ).data;
+  const isSnapshot = useStore(node).seal?.snapshot_time !== undefined;
   const [chosen, setChosen] = useState<Method>();
   const [requirement, setRequirement] = useState<MfaRequirement>();
   const action = useAction();
@@ -161,7 +163,7 @@ export function SignIn() {
           {requirement ? (
             <MfaPrompt requirement={requirement} onToken={acceptToken} onAbort={abortMfa} />
           ) : (
-            <Segments label="Sign-in method" value={method} options={METHODS} onInput={choose} />
+            !isSnapshot && <Segments label="Sign-in method" value={method} options={METHODS} onInput={choose} />
           )}
           <MethodForm
             key={method}
