@@ -13,6 +13,7 @@ mod mysql;
 mod orphan_search;
 mod ownership;
 mod providers;
+mod recovered_secret;
 mod regions;
 mod restored;
 mod revocation;
