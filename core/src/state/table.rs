@@ -3,11 +3,13 @@
 use bytes::Bytes;
 use zeroize::Zeroizing;
 
+use super::row_check::CheckedTable;
+
 /// The first byte of every application-layer key.
 pub const TAG: u8 = 0x02;
 
 /// The schema of a table. Each implementation is an empty type.
-pub trait Table {
+pub trait Table: CheckedTable {
     /// The second byte of the table's keys. Never reused, even after a table is removed.
     const ID: u8;
     /// The table's name, for error messages.

@@ -188,7 +188,7 @@ impl<'a> View<'a> {
         let storage_key = reads.add::<T>(key);
         let stored = self.store.get(storage_key)?;
         stored
-            .map(|stored| self.decode_row(key.clone(), storage_key, &stored))
+            .map(|stored| decode_row(self.barrier, key.clone(), storage_key, &stored))
             .transpose()
     }
 
@@ -204,7 +204,7 @@ impl<'a> View<'a> {
         key: &T::Key,
         stored: &StoredRecord,
     ) -> Result<T::Value, ReadError> {
-        let row = self.decode_row::<T>(key.clone(), &key_of::<T>(key), stored)?;
+        let row = decode_row::<T>(self.barrier, key.clone(), &key_of::<T>(key), stored)?;
         Ok(row.value)
     }
 
@@ -213,7 +213,7 @@ impl<'a> View<'a> {
         let storage_key = key_of::<T>(key);
         let stored = self.store.get(&storage_key)?;
         stored
-            .map(|stored| self.decode_row(key.clone(), &storage_key, &stored))
+            .map(|stored| decode_row(self.barrier, key.clone(), &storage_key, &stored))
             .transpose()
     }
 
@@ -328,43 +328,42 @@ impl<'a> View<'a> {
             let key = strip_table_prefix::<T>(&storage_key)
                 .and_then(T::read_key)
                 .ok_or_else(malformed)?;
-            self.decode_row(key, &storage_key, &stored)
+            decode_row(self.barrier, key, &storage_key, &stored)
         };
         found.into_iter().map(row).collect()
     }
+}
 
-    fn decode_row<T: Table>(
-        &self,
-        key: T::Key,
-        storage_key: &[u8],
-        stored: &StoredRecord,
-    ) -> Result<Row<T>, ReadError> {
-        let value = if T::ENCRYPTED {
-            let decrypted = self
-                .barrier
-                .open(associated_data::<T>(storage_key), &stored.value);
-            let decrypted = decrypted.map_err(|source| ReadError::Barrier {
-                table: T::NAME,
-                source,
-            })?;
-            T::decode(&decrypted)
-        } else {
-            T::decode(&stored.value)
-        };
+/// Decrypts and decodes a stored row.
+pub(super) fn decode_row<T: Table>(
+    barrier: &Barrier,
+    key: T::Key,
+    storage_key: &[u8],
+    stored: &StoredRecord,
+) -> Result<Row<T>, ReadError> {
+    let value = if T::ENCRYPTED {
+        let decrypted = barrier.open(associated_data::<T>(storage_key), &stored.value);
+        let decrypted = decrypted.map_err(|source| ReadError::Barrier {
+            table: T::NAME,
+            source,
+        })?;
+        T::decode(&decrypted)
+    } else {
+        T::decode(&stored.value)
+    };
 
-        let malformed = ReadError::Malformed { table: T::NAME };
-        let (_, revision) = storage_key.split_at(storage_key.len().min(2));
-        if T::AT_REVISION && revision != stored.mod_revision.to_be_bytes() {
-            return Err(malformed);
-        }
-
-        Ok(Row {
-            key,
-            value: value.ok_or(malformed)?,
-            create_revision: stored.create_revision,
-            mod_revision: stored.mod_revision,
-        })
+    let malformed = ReadError::Malformed { table: T::NAME };
+    let (_, revision) = storage_key.split_at(storage_key.len().min(2));
+    if T::AT_REVISION && revision != stored.mod_revision.to_be_bytes() {
+        return Err(malformed);
     }
+
+    Ok(Row {
+        key,
+        value: value.ok_or(malformed)?,
+        create_revision: stored.create_revision,
+        mod_revision: stored.mod_revision,
+    })
 }
 
 /// Reads a row of an unencrypted table. These are the only rows that a sealed node can read.

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tenure_core::state::{
-    Keyrings, RecoverableRootKeys, RootKeys, RootKeysBefore, SealConfigs, ShareDigestSets, Store,
-    StoreError, StoredRecord, StoredRootKeys, key_of, read_plain,
+    Keyrings, RecoverableRootKeys, RecoveryKeys, RootKeys, RootKeysBefore, SealConfigs,
+    ShareDigestSets, Store, StoreError, StoredRecord, StoredRootKeys, key_of, read_plain,
 };
 use tenure_raft::backup::BackupFrame;
 use tonic::Code;
@@ -19,8 +19,25 @@ use crate::{
 
 /// The seal records found in a snapshot.
 pub struct SealRecords {
-    wanted_keys: [Bytes; 7],
+    wanted_keys: Vec<Bytes>,
     found: BTreeMap<Bytes, StoredRecord>,
+}
+
+impl Default for SealRecords {
+    fn default() -> Self {
+        Self {
+            wanted_keys: vec![
+                key_of::<SealConfigs>(&()),
+                key_of::<ShareDigestSets>(&()),
+                key_of::<Keyrings>(&()),
+                key_of::<RootKeys>(&()),
+                key_of::<StoredRootKeys>(&()),
+                key_of::<RecoveryKeys>(&()),
+                key_of::<RecoverableRootKeys>(&()),
+            ],
+            found: BTreeMap::new(),
+        }
+    }
 }
 
 impl SealRecords {
@@ -31,19 +48,14 @@ impl SealRecords {
     /// This node is sealed.
     pub fn for_keys(keys: &Keys) -> Result<Self, Error> {
         let keys = keys.get().ok_or_else(Error::sealed)?;
-        let wanted_keys = [
-            key_of::<SealConfigs>(&()),
-            key_of::<ShareDigestSets>(&()),
-            key_of::<Keyrings>(&()),
-            key_of::<RootKeys>(&()),
-            // Needed if the snapshot was taken after a key rotation that the current state does not
-            // include.
-            key_of::<RootKeysBefore>(&keys.barrier.term()),
-            key_of::<StoredRootKeys>(&()),
-            key_of::<RecoverableRootKeys>(&()),
-        ];
-        let found = BTreeMap::new();
-        Ok(Self { wanted_keys, found })
+
+        // Needed if the snapshot was taken after a key rotation that the current state does not
+        // include.
+        let root_key_copy = key_of::<RootKeysBefore>(&keys.barrier.term());
+        let mut records = Self::default();
+        records.wanted_keys.push(root_key_copy);
+
+        Ok(records)
     }
 
     /// Stores the seal records found in a decoded frame.
@@ -55,12 +67,14 @@ impl SealRecords {
             .iter()
             .filter(|row| self.wanted_keys.contains(&row.key))
         {
+            // Copy the bytes, because a clone would keep the whole frame in memory.
             let stored = StoredRecord {
-                value: record.value.clone(),
+                value: Bytes::copy_from_slice(&record.value),
                 create_revision: record.create_revision,
                 mod_revision: record.mod_revision,
             };
-            self.found.insert(record.key.clone(), stored);
+            self.found
+                .insert(Bytes::copy_from_slice(&record.key), stored);
         }
     }
 

@@ -1,9 +1,13 @@
 //! Saves and restores snapshots. Any unsealed node can stream a snapshot, and the active node
 //! restores one. The pipeline authorizes both, like any other request, and the data here is
 //! ciphertext. A restore changes nothing until its final log entry.
+//!
+//! Only verification decrypts a snapshot, with the keys of a node or of the snapshot itself.
 
+mod content;
 mod forward;
 mod keyring;
+mod offline;
 mod restore;
 mod save;
 mod schedule;
@@ -11,6 +15,9 @@ mod schedule;
 pub use tenure_backup::{BackupFrame, Decoder, FormatError, Summary, Unpacker};
 
 pub use self::{
+    content::{ContentCheck, ContentError},
+    keyring::SealRecords,
+    offline::{SnapshotKeys, SnapshotSeal, UnsealError},
     restore::{SnapshotUpload, restore, restore_locally},
     save::{Frames, SnapshotSaver},
     schedule::Scheduler,

@@ -31,6 +31,13 @@ pub(super) fn apply_log_variables(env: &Environment, draft: &mut Draft) -> Resul
     apply_variables(variables, env, draft)
 }
 
+pub(super) fn apply_seal_type(env: &Environment, draft: &mut Draft) -> Result<(), ConfigError> {
+    let variables = VARIABLES
+        .iter()
+        .filter(|variable| variable.name == "SEAL_TYPE");
+    apply_variables(variables, env, draft)
+}
+
 fn apply_variables(
     variables: impl Iterator<Item = &'static Variable>,
     env: &Environment,

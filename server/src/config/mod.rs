@@ -182,6 +182,24 @@ impl Config {
     }
 }
 
+impl SealStanzas {
+    /// Loads only the `seal` stanzas and their environment variables, and returns them with any
+    /// warnings. Other settings are not validated, so a server's files work on another machine.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be parsed, or has an invalid `seal` stanza.
+    pub fn load(paths: &[PathBuf], env: &Environment) -> Result<(Self, Vec<String>), ConfigError> {
+        let mut draft = read::Draft::default();
+        for file in source::expand_paths(paths)? {
+            let (path, document) = source::read(&file)?;
+            draft.merge(read::read_seal(path, document, env)?);
+        }
+
+        env::apply_seal_type(env, &mut draft)?;
+        Ok((draft.seal, draft.warnings))
+    }
+}
+
 /// The options of dev mode.
 #[derive(Clone, Debug)]
 pub struct DevOptions {

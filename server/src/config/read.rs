@@ -414,6 +414,23 @@ pub(super) fn read(
     Ok(draft)
 }
 
+/// Reads only the `seal` stanzas of one file.
+pub(super) fn read_seal(
+    file: Arc<Path>,
+    document: Document,
+    env: &Environment,
+) -> Result<Draft, ConfigError> {
+    let mut top = Section::top_level(file, document, &keys::TOP);
+    let mut warnings = Vec::new();
+    let seal = seal::read(top.stanzas("seal", true)?, env, &mut warnings)?;
+
+    Ok(Draft {
+        seal,
+        warnings,
+        ..Draft::default()
+    })
+}
+
 /// Reads `ui`. Earlier releases accepted any value, so an invalid one must not prevent a start.
 fn read_ui(top: &mut Section, warnings: &mut Vec<String>) -> Result<Option<bool>, ConfigError> {
     let setting = top.parse("ui", |value| Ok(as_bool(value)))?;

@@ -27,7 +27,7 @@ mod snapshot;
 mod unseal;
 
 pub(crate) use durability::persist_each_key_change;
-pub(crate) use provider::{Credentials, GoogleCredentials};
+pub(crate) use provider::{Credentials, GoogleCredentials, provider_from_config};
 
 use std::{
     sync::{Arc, Mutex, PoisonError},

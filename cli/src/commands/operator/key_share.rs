@@ -39,7 +39,7 @@ pub(super) fn require_nonce(nonce: String) -> Result<String, Failure> {
 
 /// Decodes a key share from hex or base64. Hex is tried first, because a base64 share is very
 /// unlikely to contain only hex digits.
-fn decode(key: &Secret) -> Result<Zeroizing<Vec<u8>>, Failure> {
+pub(super) fn decode(key: &Secret) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let text = key.expose();
     hex::decode(text)
         .or_else(|_| STANDARD.decode(text))

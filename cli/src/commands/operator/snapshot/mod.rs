@@ -1,9 +1,14 @@
 //! `tenure operator raft snapshot` and `tenure operator expiration`.
 //!
 //! The CLI may be older than the cluster, so it accepts snapshots of any cluster version, and leaves
-//! it to the server to reject one that it cannot restore.
+//! it to the server to reject one that it cannot restore. Commands that decode records are the
+//! exception.
 
+mod input;
+#[cfg(feature = "server")]
+mod offline;
 mod save;
+mod shares;
 mod verify;
 
 use std::path::{Path, PathBuf};
@@ -31,8 +36,21 @@ pub(crate) enum SnapshotCommand {
     /// Replace the cluster's state with a snapshot. Expiration is then held until you run `tenure
     /// operator expiration resume`
     Restore(RestoreArgs),
-    /// Verify a snapshot file and print its metadata. Does not contact a server
+    /// Check a snapshot file's checksums and print its metadata. Does not contact a server
     Inspect(InspectArgs),
+    /// Decrypt every record of a snapshot file, or check one key share against it. Does not contact
+    /// a server
+    #[command(after_help = verify::HELP)]
+    Verify(verify::VerifyArgs),
+}
+
+/// The flag that selects the seal provider for a snapshot file.
+#[derive(Args, Clone, Debug)]
+struct SealArgs {
+    /// Server configuration file or directory with the snapshot's seal stanza. Other settings are
+    /// not used. Can be repeated
+    #[arg(long, value_name = "PATH")]
+    config: Vec<PathBuf>,
 }
 
 /// Flags of `tenure operator raft snapshot save`.
@@ -86,6 +104,7 @@ pub(crate) async fn run(
         SnapshotCommand::Save(args) => save::save(args, context.env).await,
         SnapshotCommand::Restore(args) => restore(args, context).await,
         SnapshotCommand::Inspect(args) => inspect(&args, context).await,
+        SnapshotCommand::Verify(args) => verify::run(&args, context).await,
     }
 }
 
@@ -131,7 +150,7 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
 
     // Reject an invalid output format and a damaged snapshot before anything is uploaded.
     args.common.output.format(context.env)?;
-    let snapshot = verify::prepare_upload(&args.file).await?;
+    let snapshot = input::prepare_upload(&args.file).await?;
 
     let unit = snapshot
         .remaining()
@@ -207,7 +226,7 @@ struct InspectBody {
 }
 
 async fn inspect(args: &InspectArgs, context: &mut Context<'_>) -> Result<(), Failure> {
-    let summary = verify::summarize(&args.file).await?;
+    let summary = input::summarize(&args.file).await?;
     warn_if_newer(&summary, context.console);
 
     let body = InspectBody {
