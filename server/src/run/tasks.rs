@@ -138,6 +138,7 @@ fn on_activation(
     };
     let snapshots = Scheduler::new(
         state.node.clone(),
+        Arc::clone(&state.keys),
         config.snapshot_schedules.clone(),
         &server.metrics,
         Arc::clone(&problems),

@@ -1,8 +1,12 @@
 //! The interface of a snapshot destination, and the check of a snapshot that is read back from one.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use tenure_raft::backup::{Decoder, FormatError};
+
+use crate::{backup::ContentCheck, state::Keys};
 
 /// The content of a snapshot that is being taken.
 pub(super) type Content = BoxStream<'static, Result<Bytes, String>>;
@@ -21,7 +25,7 @@ pub(super) trait Destination: Send + Sync {
     /// failure, `name` may hold a file that is not verified.
     async fn store(&self, name: &str, content: Content) -> Result<u64, String>;
 
-    /// Reads a file and checks that it is a complete snapshot of `size` bytes.
+    /// Reads a file and checks that it is a complete snapshot of `size` bytes, whose records decode.
     async fn verify(&self, name: &str, size: u64) -> Result<(), VerifyError>;
 
     /// Deletes a file. Succeeds even if it does not exist.
@@ -29,7 +33,7 @@ pub(super) trait Destination: Send + Sync {
 }
 
 /// Why a file failed verification.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum VerifyError {
     /// The content was read, and is truncated or corrupt. Only this justifies deleting the file.
     #[error("verification failed: {0}")]
@@ -38,6 +42,10 @@ pub(super) enum VerifyError {
     /// wrote it.
     #[error("verification failed: {0}")]
     Unreadable(String),
+    /// The file is complete, but this node cannot decode all of it. Its other records can still be
+    /// restored, or it may have other keys because it predates a restore.
+    #[error("verification failed: {0}")]
+    Undecodable(String),
 }
 
 impl From<FormatError> for VerifyError {
@@ -57,30 +65,56 @@ impl From<String> for VerifyError {
     }
 }
 
-/// Checks a snapshot's structure and checksums as a restore does, in bounded memory.
-#[derive(Default)]
+/// Checks a snapshot's structure and checksums as a restore does, and decodes its records with this
+/// node's keys, in bounded memory.
 pub(super) struct Verifier {
+    keys: Arc<Keys>,
     decoder: Decoder,
+    content: ContentCheck,
     bytes_read: u64,
 }
 
 impl Verifier {
+    pub fn new(keys: Arc<Keys>) -> Self {
+        Self {
+            keys,
+            decoder: Decoder::default(),
+            content: ContentCheck::default(),
+            bytes_read: 0,
+        }
+    }
+
     /// Checks the next chunk of the file.
     pub fn push(&mut self, chunk: &[u8]) -> Result<(), VerifyError> {
         self.bytes_read += chunk.len() as u64;
         self.decoder.push(chunk);
-        while self.decoder.next_frame()?.is_some() {}
+
+        while let Some(frame) = self.decoder.next_frame()? {
+            // Hold the keys for only one frame, so that sealing the node erases them.
+            let keys = self.keys.get().ok_or_else(sealed)?;
+            self.content.add(&keys.barrier, frame);
+        }
+
         Ok(())
     }
 
-    /// Checks that all `size` bytes of the file were read, and that they are a complete snapshot.
+    /// Checks that all `size` bytes of the file were read, that they are a complete snapshot, and
+    /// that every record was decoded.
     pub fn finish(self, size: u64) -> Result<(), VerifyError> {
         if self.bytes_read != size {
             return Err(format!("read {} bytes instead of {size}", self.bytes_read).into());
         }
         self.decoder.finish()?;
-        Ok(())
+
+        let keys = self.keys.get().ok_or_else(sealed)?;
+        self.content
+            .result(&keys.barrier)
+            .map_err(|error| VerifyError::Undecodable(error.to_string()))
     }
+}
+
+fn sealed() -> VerifyError {
+    VerifyError::Unreadable("this node is sealed".to_owned())
 }
 
 /// Runs file I/O or hashing outside the async runtime.
@@ -107,7 +141,11 @@ mod tests {
             assert_eq!(is_damaged(error.into()), expected);
         }
         // An empty file is truncated, but an empty read of a longer file proves nothing.
-        assert!(is_damaged(Verifier::default().finish(0).unwrap_err()));
-        assert!(!is_damaged(Verifier::default().finish(1).unwrap_err()));
+        assert!(is_damaged(
+            Verifier::new(Arc::default()).finish(0).unwrap_err()
+        ));
+        assert!(!is_damaged(
+            Verifier::new(Arc::default()).finish(1).unwrap_err()
+        ));
     }
 }

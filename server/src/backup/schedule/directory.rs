@@ -1,10 +1,12 @@
-//! Stores snapshots in a directory. A file gets its final name only after it is synced and verified.
+//! Stores snapshots in a directory. A file gets its final name only after it is synced and its
+//! checksums are verified.
 
 use std::{
     fs::{self, DirBuilder, File, OpenOptions},
     io::{self, ErrorKind, Read, Write},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use futures_util::StreamExt;
@@ -16,6 +18,7 @@ use super::{
     destination::{Content, Destination, Verifier, VerifyError, blocking},
     names::PARTIAL_SUFFIX,
 };
+use crate::state::Keys;
 
 /// The size of each read during verification.
 const READ_BYTES: usize = 256 << 10;
@@ -24,16 +27,20 @@ const READ_BYTES: usize = 256 << 10;
 const RESERVED_BYTES: u64 = 256 << 20;
 
 /// A directory, which is created when the first snapshot is written.
-pub(super) struct Directory(pub PathBuf);
+pub(super) struct Directory {
+    pub path: PathBuf,
+    /// The keys that decrypt a snapshot during verification.
+    pub keys: Arc<Keys>,
+}
 
 #[tonic::async_trait]
 impl Destination for Directory {
     fn locate(&self, name: &str) -> String {
-        self.0.join(name).display().to_string()
+        self.path.join(name).display().to_string()
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, String> {
-        let dir = self.0.clone();
+        let dir = self.path.clone();
         let prefix = prefix.to_owned();
         blocking(move || match list(&dir, &prefix) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
@@ -43,9 +50,10 @@ impl Destination for Directory {
     }
 
     async fn store(&self, name: &str, content: Content) -> Result<u64, String> {
-        let dir = self.0.clone();
-        let path = self.0.join(name);
-        let partial = self.0.join(format!("{name}{PARTIAL_SUFFIX}"));
+        let dir = self.path.clone();
+        let path = self.path.join(name);
+        let partial = self.path.join(format!("{name}{PARTIAL_SUFFIX}"));
+        let keys = Arc::clone(&self.keys);
 
         // If this future is dropped, the thread sees the end of the content and cleans up.
         let abandoned = CancellationToken::new();
@@ -66,29 +74,35 @@ impl Destination for Directory {
 
             let written = write(file, content).map_err(failed("write", &partial));
             let published = written.and_then(|size| {
-                verify(&partial, size).map_err(|error| error.to_string())?;
+                let outcome = match verify(&partial, size, keys) {
+                    Ok(()) => Ok(size),
+                    // Keep the file, because it is the only recent copy of the other records.
+                    Err(error @ VerifyError::Undecodable(_)) => Err(error.to_string()),
+                    Err(error) => return Err(error.to_string()),
+                };
                 fs::rename(&partial, &path).map_err(failed("rename", &partial))?;
-                Ok(size)
+                Ok(outcome)
             });
-            let size = published.inspect_err(|_| drop(fs::remove_file(&partial)))?;
+            let outcome = published.inspect_err(|_| drop(fs::remove_file(&partial)))?;
 
             // The new name must be durable before older snapshots are deleted.
             match File::open(&dir).and_then(|dir| dir.sync_all()) {
                 // Some network file systems cannot sync a directory.
-                Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(size),
-                synced => synced.map(|()| size).map_err(failed("sync", &dir)),
+                Err(error) if error.kind() == ErrorKind::InvalidInput => outcome,
+                synced => synced.map_err(failed("sync", &dir)).and(outcome),
             }
         })
         .await
     }
 
     async fn verify(&self, name: &str, size: u64) -> Result<(), VerifyError> {
-        let path = self.0.join(name);
-        blocking(move || verify(&path, size)).await
+        let path = self.path.join(name);
+        let keys = Arc::clone(&self.keys);
+        blocking(move || verify(&path, size, keys)).await
     }
 
     async fn delete(&self, name: &str) -> Result<(), String> {
-        let path = self.0.join(name);
+        let path = self.path.join(name);
         blocking(move || match fs::remove_file(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             removed => removed.map_err(failed("delete", &path)),
@@ -145,9 +159,9 @@ fn check_free_space(file: &File) -> io::Result<()> {
     Ok(())
 }
 
-fn verify(path: &Path, size: u64) -> Result<(), VerifyError> {
+fn verify(path: &Path, size: u64, keys: Arc<Keys>) -> Result<(), VerifyError> {
     let mut file = File::open(path).map_err(failed("open", path))?;
-    let mut verifier = Verifier::default();
+    let mut verifier = Verifier::new(keys);
     let mut buffer = vec![0; READ_BYTES];
     loop {
         match file.read(&mut buffer).map_err(failed("read", path))? {
@@ -167,7 +181,10 @@ mod tests {
     #[tokio::test]
     async fn invalid_or_interrupted_content_leaves_no_file() {
         let dir = tempfile::tempdir().unwrap();
-        let directory = Directory(dir.path().join("new"));
+        let directory = Directory {
+            path: dir.path().join("new"),
+            keys: Arc::default(),
+        };
         for (content, expected) in [
             (vec![], "verification failed"),
             (vec![Ok(Bytes::from("no snapshot"))], "verification failed"),
@@ -176,7 +193,7 @@ mod tests {
             let stored = directory.store("a.snap", stream::iter(content).boxed());
             let error = stored.await.unwrap_err();
             assert!(error.contains(expected), "{error}");
-            assert_eq!(fs::read_dir(&directory.0).unwrap().count(), 0);
+            assert_eq!(fs::read_dir(&directory.path).unwrap().count(), 0);
         }
     }
 }

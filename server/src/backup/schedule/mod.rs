@@ -1,6 +1,6 @@
 //! Scheduled snapshots. The active node writes each snapshot to a directory or to S3, reads it back,
-//! and only then deletes older ones. The file names at the destination are the only record of the
-//! schedule, so it continues across restarts and failovers.
+//! decodes every record, and only then deletes older ones. The file names at the destination are the
+//! only record of the schedule, so it continues across restarts and failovers.
 
 mod destination;
 mod directory;
@@ -18,12 +18,13 @@ use tenure_raft::node::Node;
 use tokio_util::sync::CancellationToken;
 
 use self::{report::Reporter, runner::Runner};
-use crate::{config::SnapshotSchedule, problems::Problems};
+use crate::{config::SnapshotSchedule, problems::Problems, state::Keys};
 
 /// A node's snapshot schedules.
 #[derive(Clone)]
 pub struct Scheduler {
     node: Node,
+    keys: Arc<Keys>,
     schedules: Vec<SnapshotSchedule>,
     reporter: Reporter,
 }
@@ -32,6 +33,7 @@ impl Scheduler {
     /// Creates the scheduler and registers its metrics.
     pub fn new(
         node: Node,
+        keys: Arc<Keys>,
         schedules: Vec<SnapshotSchedule>,
         metrics: &Metrics,
         problems: Arc<Problems>,
@@ -41,6 +43,7 @@ impl Scheduler {
         node.announce_snapshot_schedules(names.collect());
         Self {
             node,
+            keys,
             schedules,
             reporter,
         }
@@ -55,7 +58,13 @@ impl Scheduler {
         let reporter = self.reporter.clone();
         let runner = |schedule: &SnapshotSchedule| {
             let failures = reporter.failures(schedule);
-            Runner::new(self.node.clone(), cluster_id, schedule.clone(), failures)
+            Runner::new(
+                self.node.clone(),
+                Arc::clone(&self.keys),
+                cluster_id,
+                schedule.clone(),
+                failures,
+            )
         };
         let runners: Vec<_> = self.schedules.iter().map(runner).collect();
         tokio::spawn(async move {

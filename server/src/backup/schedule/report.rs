@@ -14,7 +14,8 @@ use tokio::time::{Instant, sleep};
 use super::runner::{Progress, Runner, TICK, now};
 use crate::{config::SnapshotSchedule, problems::Problems};
 
-/// A scheduled snapshot is late, or the active node lacks a schedule that another member has.
+/// A scheduled snapshot is late or undecodable, or the active node lacks a schedule that another
+/// member has.
 const OVERDUE: &str = "backup_overdue";
 /// How late a snapshot may be before it is overdue. A shorter schedule interval replaces this
 /// limit.
@@ -98,7 +99,14 @@ impl Reporter {
                 missing.remove(&schedule.name);
                 self.set_gauges(schedule, &progress);
 
-                if is_overdue(schedule.interval, &progress, activated.elapsed(), now()) {
+                // No retry can repair such a snapshot, so there is no grace period.
+                if runner.is_latest_undecodable() {
+                    overdue.push(format!(
+                        "snapshot {:?} failed verification: its records could not all be decoded; \
+                         see the server's log",
+                        schedule.name
+                    ));
+                } else if is_overdue(schedule.interval, &progress, activated.elapsed(), now()) {
                     let cause = if progress.has_failed {
                         "the last attempt failed; see the server's log"
                     } else {

@@ -2,7 +2,7 @@
 //! snapshot when it is due, applies retention, and retries after failures.
 
 use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -26,6 +26,7 @@ use super::{
 use crate::{
     config::{SnapshotSchedule, SnapshotStorage},
     limits::SAVE_MS_MAX,
+    state::Keys,
 };
 
 /// How often the wall clock is compared with the schedule. A single sleep would miss clock changes.
@@ -69,14 +70,15 @@ pub(super) struct Runner {
 impl Runner {
     pub fn new(
         node: Node,
+        keys: Arc<Keys>,
         cluster_id: [u8; 16],
         schedule: SnapshotSchedule,
         failures: Counter,
     ) -> Self {
         let names = Names::new(&schedule.file_name_prefix, cluster_id);
         let destination: Box<dyn Destination> = match schedule.storage.clone() {
-            SnapshotStorage::Local(path) => Box::new(Directory(path)),
-            SnapshotStorage::S3(config) => Box::new(S3::new(*config)),
+            SnapshotStorage::Local(path) => Box::new(Directory { path, keys }),
+            SnapshotStorage::S3(config) => Box::new(S3::new(*config, keys)),
         };
         Self {
             node,
@@ -90,6 +92,11 @@ impl Runner {
 
     pub fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether a new snapshot could not be decoded, and none has passed since.
+    pub fn is_latest_undecodable(&self) -> bool {
+        self.history.is_latest_undecodable()
     }
 
     /// Runs until it is dropped.
@@ -110,7 +117,9 @@ impl Runner {
 
             // Retention is tried again after the next snapshot.
             let retain = self.schedule.retain;
-            if let Err(error) = self.history.apply_retention(&snapshot, retain).await {
+            let read_budget = self.schedule.interval / 2;
+            let retention = self.history.apply_retention(&snapshot, retain, read_budget);
+            if let Err(error) = retention.await {
                 self.failures.inc();
                 let name = &self.schedule.name;
                 tracing::warn!(name, error, "failed to delete old snapshots");

@@ -1,6 +1,8 @@
 //! Stores snapshots in an S3 bucket, one part at a time. An object appears only when its upload is
 //! complete.
 
+use std::sync::Arc;
+
 use bytes::BytesMut;
 use futures_util::StreamExt;
 use tenure_outbound::{
@@ -15,7 +17,10 @@ use tenure_url::HttpUrl;
 use tokio::runtime::Handle;
 
 use super::destination::{Content, Destination, Verifier, VerifyError, blocking};
-use crate::config::{KeySource, S3Storage};
+use crate::{
+    config::{KeySource, S3Storage},
+    state::Keys,
+};
 
 /// Returns the size of the part that follows `parts` others. S3 allows 10,000 parts, so these sizes
 /// limit a snapshot to 351 GiB.
@@ -30,6 +35,8 @@ fn part_bytes(parts: usize) -> usize {
 pub(super) struct S3 {
     config: S3Storage,
     credential_chain: CredentialChain,
+    /// The keys that decrypt a snapshot during verification.
+    node_keys: Arc<Keys>,
 }
 
 /// Aborts an upload when it is dropped, because S3 keeps and bills the parts otherwise.
@@ -48,10 +55,11 @@ impl Drop for AbortGuard {
 }
 
 impl S3 {
-    pub fn new(config: S3Storage) -> Self {
+    pub fn new(config: S3Storage, node_keys: Arc<Keys>) -> Self {
         Self {
             config,
             credential_chain: CredentialChain::default(),
+            node_keys,
         }
     }
 
@@ -147,7 +155,7 @@ impl Destination for S3 {
 
     async fn verify(&self, name: &str, size: u64) -> Result<(), VerifyError> {
         let key = self.key(name);
-        let mut verifier = Verifier::default();
+        let mut verifier = Verifier::new(Arc::clone(&self.node_keys));
         for start in (0..size).step_by(S3_RESPONSE_BYTES_MAX) {
             let end = size.min(start.saturating_add(S3_RESPONSE_BYTES_MAX as u64));
             let chunk = self.bucket().await?.read(&key, start..end).await?;
