@@ -5,6 +5,7 @@ use tenure_tests::server_cluster::{ServerOptions, WAIT_TIMEOUT};
 
 use super::*;
 use crate::operations::backup::seals::static_seal;
+use crate::operations::backup::verify::check_with_provider;
 use crate::seal::auto_unseal;
 use crate::seal::migration::{approve, disabled, migrate, restart_with};
 use crate::{TestResult, run};
@@ -64,7 +65,9 @@ fn a_cluster_migrates_from_and_to_kms() {
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         auto_unseal::init_auto_unsealed(&mut cluster).await?;
         migrate(&mut cluster, &kms, &key_file).await?;
-        migrate(&mut cluster, &key_file, &kms).await
+        migrate(&mut cluster, &key_file, &kms).await?;
+
+        check_with_provider(scenario, &cluster).await
     });
 }
 

@@ -8,6 +8,7 @@ mod held;
 mod interfaces;
 mod scheduled;
 pub mod seals;
+pub mod verify;
 
 use std::collections::BTreeMap;
 use std::io::Cursor;

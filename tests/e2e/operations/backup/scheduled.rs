@@ -4,12 +4,14 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use tenure_core::state::{CubbyholeSecrets, Table};
 use tenure_tests::Scenario;
 use tenure_tests::moto::Moto;
 use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
 
 use super::interfaces::{file_names, run_ok};
-use super::{get_cubbyhole, put_cubbyhole, snapshot_records, write_large_secrets};
+use super::verify::corrupt;
+use super::{get_cubbyhole, put_cubbyhole, restore, save, snapshot_records, write_large_secrets};
 use crate::{TestResult, run, single_node};
 
 const LAST_SUCCESS: &str = "tenure_backup_last_success_timestamp_seconds{name=\"test\"}";
@@ -122,6 +124,52 @@ fn damaged_and_foreign_files_do_not_count_as_snapshots() {
             snapshot_records(&fs::read(dir.join(&new[0]))?).map(drop)
         })
         .await?)
+    });
+}
+
+#[test]
+#[ignore = "system: real time"]
+fn an_undecodable_snapshot_is_reported_and_displaces_no_other() {
+    run(async |scenario| {
+        let mut cluster = node_with_secret(scenario).await?;
+        let dir = scenario.dir().join("backups");
+        let valid = save(&cluster.client()?).await?;
+
+        scenario.log("the state has a damaged record");
+        restore(&cluster.client()?, &corrupt(&valid, CubbyholeSecrets::ID)?, false).await?;
+        restart_with(&mut cluster, local(&dir, "1d", 2)).await?;
+        wait_until("the problem is reported", WAIT_TIMEOUT, async || {
+            let problems = cluster.node(0)?.status().await?.problems;
+            let is_reported = problems.iter().any(|problem| problem.text.contains("be decoded"));
+            ensure!(is_reported, "{problems:?}");
+            Ok(())
+        })
+        .await?;
+        wait_metric(&cluster, OVERDUE, |value| value == 1).await?;
+        let success = metric(&cluster, 0, LAST_SUCCESS).await?;
+        ensure!(success.is_none(), "{success:?}");
+
+        scenario.log("after a repair and a restart, two failed files follow two valid ones");
+        let failed = wait_single_file(&dir).await?;
+        let undecodable = fs::read(dir.join(&failed))?;
+        restore(&cluster.client()?, &valid, false).await?;
+        cluster.client()?.rotate().await?;
+        cluster.node_mut(0)?.kill();
+
+        fs::remove_dir_all(&dir)?;
+        fs::create_dir(&dir)?;
+        let names = [2001, 2002, 2003, 2004].map(|year| dated(&failed, year));
+        for (name, content) in names.iter().zip([&valid, &valid, &undecodable, &undecodable]) {
+            fs::write(dir.join(name), content)?;
+        }
+        restart_with(&mut cluster, local(&dir, "1d", 2)).await?;
+
+        cluster.node(0)?.wait_for_log("deleted an old snapshot").await?;
+        let files = file_names(&dir)?;
+        ensure!(files.len() == 4, "{files:?}");
+        ensure!(files.starts_with(&names[1..]), "{files:?}");
+
+        Ok(())
     });
 }
 
