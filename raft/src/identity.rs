@@ -150,6 +150,16 @@ impl NodeKey {
             .map_err(|e| IdentityError::damaged(&certificate_path, e))
     }
 
+    /// Generates a pair that is never stored.
+    pub(crate) fn ephemeral() -> Result<Self, IdentityError> {
+        let name = Path::new(KEY_FILE);
+        let key_pem = generate_key()?;
+        let certificate_pem = self_signed(name, &key_pem)?;
+
+        Self::from_pem(certificate_pem.as_bytes(), key_pem.as_bytes())
+            .map_err(|e| IdentityError::damaged(name, e))
+    }
+
     /// Parses a PEM certificate chain and its PEM key.
     fn from_pem(certificate_pem: &[u8], key_pem: &[u8]) -> Result<Self, String> {
         let chain = CertificateDer::pem_slice_iter(certificate_pem)

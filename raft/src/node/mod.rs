@@ -15,6 +15,7 @@ mod completeness;
 mod duplicate;
 mod fenced;
 mod fencing;
+mod frozen;
 #[doc(hidden)]
 pub mod fuzz;
 mod init_status;
@@ -185,6 +186,8 @@ pub(crate) struct Shared {
     join_gate: Arc<dyn JoinGate>,
     observer: Arc<dyn ApplyObserver>,
     core: OnceLock<Core>,
+    /// The state of a frozen node, which never has a core.
+    frozen: Option<State>,
     /// Serializes bootstrap and join.
     initializing: tokio::sync::Mutex<()>,
     /// Set once a cluster has sent this process a join challenge.
@@ -246,9 +249,14 @@ struct Active {
 }
 
 impl Node {
-    /// Returns whether the node belongs to a cluster.
+    /// Returns whether the node belongs to a cluster, or is frozen.
     pub fn is_initialized(&self) -> bool {
-        self.shared.core.get().is_some()
+        self.readable_state().is_some()
+    }
+
+    fn readable_state(&self) -> Option<&State> {
+        let replicated = self.core().map(|core| &core.state);
+        replicated.or(self.shared.frozen.as_ref())
     }
 
     fn core(&self) -> Option<&Core> {
@@ -262,7 +270,7 @@ impl Node {
 
     /// Returns the cluster's ID.
     pub fn cluster_id(&self) -> Option<[u8; 16]> {
-        self.core().map(|core| core.identity.cluster_id)
+        self.readable_state().map(State::cluster_id)
     }
 
     /// Returns this node's public key (DER SubjectPublicKeyInfo).
@@ -296,8 +304,8 @@ impl Node {
     /// # Errors
     /// The node is uninitialized, or its state is unreadable.
     pub fn view(&self) -> Result<View, ReadError> {
-        let core = self.core().ok_or(ReadError::NoLeader)?;
-        core.state.view().map_err(to_read_error)
+        let state = self.readable_state().ok_or(ReadError::NoLeader)?;
+        state.view().map_err(to_read_error)
     }
 
     /// Subscribes to the applied position of the local state.
@@ -305,8 +313,8 @@ impl Node {
     /// # Errors
     /// The node is uninitialized.
     pub fn watch_applied(&self) -> Result<watch::Receiver<AppliedInfo>, ReadError> {
-        let core = self.core().ok_or(ReadError::NoLeader)?;
-        Ok(core.state.watch_applied())
+        let state = self.readable_state().ok_or(ReadError::NoLeader)?;
+        Ok(state.watch_applied())
     }
 
     /// Returns a view that includes every write acknowledged before the call, and cluster time in
@@ -319,7 +327,10 @@ impl Node {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(View, u64), ReadError> {
-        let core = self.core().ok_or(ReadError::NoLeader)?;
+        let Some(core) = self.core() else {
+            let now_ms = self.frozen_time_ms().ok_or(ReadError::NoLeader)?;
+            return Ok((self.view()?, now_ms));
+        };
         if self.is_disk_stalled() {
             return Err(ReadError::NoLeader);
         }
@@ -364,7 +375,10 @@ impl Node {
 
     /// Returns this node's estimate of cluster time, in milliseconds since the Unix epoch.
     pub fn cluster_time_ms(&self) -> u64 {
-        self.core().map_or(0, |core| core.clock.now_ms())
+        match self.core() {
+            Some(core) => core.clock.now_ms(),
+            None => self.frozen_time_ms().unwrap_or(0),
+        }
     }
 
     /// Performs a small read from disk, for deep health checks. Blocks.

@@ -71,8 +71,12 @@ impl QuorumTracker {
 }
 
 impl Node {
-    /// Returns the quorum status without contacting any peer.
+    /// Returns the quorum status without contacting any peer. A frozen node needs no peers.
     pub fn quorum(&self) -> Quorum {
+        if self.is_frozen() {
+            return Quorum::Held;
+        }
+
         let Some(core) = self.core() else {
             return Quorum::Lost;
         };
@@ -92,7 +96,7 @@ impl Node {
     /// wait for the next leader.
     pub fn can_serve_reads(&self) -> bool {
         self.quorum() == Quorum::Held
-            && (self.has_caught_up() || self.is_active())
+            && (self.has_caught_up() || self.is_active() || self.is_frozen())
             && !self.is_disk_stalled()
             && !self.watchdog().are_requests_stalled()
             && !self.watchdog().is_lagging()

@@ -26,7 +26,7 @@ use crate::{
     peers::Peers,
     reads::Reads,
     removal,
-    state::{ApplyObserver, StateMachine},
+    state::{ApplyObserver, State, StateMachine},
     storage::{self, Storage},
     types::NodeId,
 };
@@ -75,6 +75,25 @@ impl Node {
             })?;
 
         let identity = NodeIdentity::load(&config.data_dir)?;
+        let node = Self::without_core(runtime, config, key, peers, observer, gate, None)?;
+
+        if let Some(identity) = identity {
+            node.start_core(identity).await?;
+        }
+        node.serve_peers(listener, extra_routes);
+        Ok(node)
+    }
+
+    /// Creates a node that runs neither Raft nor a peer port.
+    pub(super) fn without_core(
+        runtime: Handle,
+        config: NodeConfig,
+        key: Arc<NodeKey>,
+        peers: Peers,
+        observer: Arc<dyn ApplyObserver>,
+        gate: Arc<dyn JoinGate>,
+        frozen: Option<State>,
+    ) -> Result<Self, StartError> {
         let fence_receipt =
             fence::file::load(&config.data_dir).map_err(|source| StartError::Io {
                 what: "failed to read whether this node is fenced".to_owned(),
@@ -91,7 +110,7 @@ impl Node {
         };
         let complete_until_ms = completeness::load(&config.data_dir).map_or(0, |(ms, _)| ms);
 
-        let node = Self {
+        Ok(Self {
             shared: Arc::new(Shared {
                 member_health: Mutex::new(MemberHealth::new(config.timing.lag_limit())),
                 watchdog: Watchdog::new(config.timing),
@@ -103,6 +122,7 @@ impl Node {
                 join_gate: gate,
                 observer,
                 core: OnceLock::new(),
+                frozen,
                 initializing: tokio::sync::Mutex::default(),
                 found_cluster: AtomicBool::new(false),
                 unsealed: AtomicBool::new(false),
@@ -127,13 +147,7 @@ impl Node {
                 leadership: watch::Sender::default(),
                 stop: CancellationToken::new(),
             }),
-        };
-
-        if let Some(identity) = identity {
-            node.start_core(identity).await?;
-        }
-        node.serve_peers(listener, extra_routes);
-        Ok(node)
+        })
     }
 
     /// Returns the runtime that runs Raft. Its tasks must never compute for long.
@@ -148,6 +162,10 @@ impl Node {
         identity: NodeIdentity,
     ) -> BoxFuture<'_, Result<(), StartError>> {
         let start = async move {
+            if self.is_frozen() {
+                return Err(StartError::Initialized);
+            }
+
             let shared = &self.shared;
             let cluster_id = identity.cluster_id;
             let observer = Arc::clone(&shared.observer);

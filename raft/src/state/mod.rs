@@ -8,12 +8,14 @@
 //! - [`open`], [`install`]: track the current generation across crashes.
 //! - [`deleted_rows`], [`compactor`]: return the space of deleted rows.
 //! - [`stored`]: reads a stopped node's state without changing it.
+//! - [`frozen`]: loads a backup into a separate, read-only state.
 
 mod apply;
 mod closer;
 mod compactor;
 mod deleted_rows;
 pub(crate) mod error;
+mod frozen;
 pub(crate) mod generation;
 mod install;
 pub(crate) mod keys;
@@ -42,6 +44,7 @@ use tokio::sync::watch;
 use self::closer::Closer;
 pub use self::{
     error::StateError,
+    frozen::{FrozenState, StateLoader},
     generation::AppliedInfo,
     machine::{SnapshotBuilder, StateMachine},
 };
