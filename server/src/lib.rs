@@ -32,4 +32,6 @@ pub mod state;
 pub mod streams;
 pub mod telemetry;
 
-pub use run::{Dev, DevReady, RunError, dev, serve, serve_until};
+pub use run::{
+    Dev, DevReady, OpenSnapshot, RunError, SnapshotReady, dev, open_snapshot, serve, serve_until,
+};

@@ -10,6 +10,7 @@ mod reload;
 mod runtimes;
 mod settings;
 mod signals;
+mod snapshot;
 mod tasks;
 
 use std::{sync::Arc, time::Duration};
@@ -29,6 +30,7 @@ use self::{
 pub use self::{
     dev::{Dev, DevReady},
     error::RunError,
+    snapshot::{OpenSnapshot, SnapshotReady, open_snapshot},
 };
 use crate::{
     config::{Config, ConfigSources},

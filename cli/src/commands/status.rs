@@ -59,6 +59,8 @@ pub(crate) struct StatusBody {
     storage_type: String,
     cluster_name: String,
     cluster_id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    snapshot_time: Option<String>,
     ha_enabled: bool,
     is_self: bool,
     leader_address: String,
@@ -106,7 +108,8 @@ pub(crate) fn seal_report(status: &SealStatus) -> Result<Report<StatusBody>, Fai
         storage_type: status.storage_type.clone(),
         cluster_name: status.cluster_name.clone(),
         cluster_id: status.cluster_id.clone(),
-        ha_enabled: true,
+        snapshot_time: status.snapshot_time.as_ref().map(time),
+        ha_enabled: status.snapshot_time.is_none(),
         is_self: ha.active,
         leader_address: ha.leader_address.clone(),
         leader_cluster_address: ha.leader_cluster_address.clone(),
@@ -175,8 +178,14 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
         rows.push(("Cluster ID", or_na(&status.cluster_id)));
     }
 
-    rows.push(("HA Enabled", "true".to_owned()));
-    if !status.sealed && status.initialized {
+    if let Some(snapshot_time) = &status.snapshot_time {
+        rows.push(("Mode", "read-only snapshot".to_owned()));
+        rows.push(("Snapshot Time", time(snapshot_time)));
+    }
+
+    let has_raft = status.snapshot_time.is_none();
+    rows.push(("HA Enabled", has_raft.to_string()));
+    if has_raft && !status.sealed && status.initialized {
         let mode = match ha {
             _ if ha.removed => "removed from the cluster (not serving requests)",
             _ if ha.no_quorum => "standby without a quorum (cannot serve requests)",
@@ -200,7 +209,7 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
         rows.push(("Active Node Address", leader.to_owned()));
     }
 
-    if status.initialized {
+    if has_raft && status.initialized {
         rows.push(("Raft Committed Index", ha.committed_index.to_string()));
         rows.push(("Raft Applied Index", ha.applied_index.to_string()));
     }

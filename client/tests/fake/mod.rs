@@ -308,6 +308,7 @@ impl Fake {
             recovery_seal: false,
             migration: false,
             recovery_unseal: false,
+            snapshot_time: None,
             join_error: String::new(),
             problems: Vec::new(),
             ha: Some(v1::HaStatus {

@@ -7,11 +7,13 @@ pub mod grpc_web;
 pub mod http;
 mod members;
 mod router;
+mod snapshot_gate;
 
 use std::sync::Arc;
 
 pub use members::ForwardReceiver;
 pub use router::ApiRouter;
+pub use snapshot_gate::SnapshotGate;
 
 use crate::{backup::SnapshotSaver, pipeline::Pipeline, streams::Streams};
 
@@ -23,4 +25,6 @@ pub struct Services {
     pub streams: Streams,
     /// The snapshot downloads in progress.
     pub snapshot_saver: SnapshotSaver,
+    /// The only accepted token, if this server is an open snapshot.
+    pub snapshot_gate: Option<SnapshotGate>,
 }

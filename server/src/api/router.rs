@@ -13,7 +13,7 @@ use tenure_edge::listen::Protocol;
 use tonic::{Code, body::Body, service::Routes};
 use tower::Service;
 
-use super::{Services, console, grpc::GrpcApi, http};
+use super::{Services, console, grpc::GrpcApi, http, snapshot_gate};
 use crate::{
     audit::{IncomingRequest, response_code},
     config::UnauthenticatedAccess,
@@ -84,8 +84,15 @@ impl Service<Request<Body>> for ApiRouter {
 impl ApiRouter {
     fn route_request(
         &mut self,
-        request: Request<Body>,
+        mut request: Request<Body>,
     ) -> <Self as Service<Request<Body>>>::Future {
+        if let Some(gate) = &self.http.snapshot_gate
+            && !gate.admit(&mut request)
+        {
+            let response = async move { Ok(snapshot_gate::reject(request).await) };
+            return Either::Right(Box::pin(response));
+        }
+
         match Protocol::from_request(&request) {
             Protocol::Grpc => Either::Left(self.grpc.call(request)),
             Protocol::Http if self.serves_console && console::serves(request.uri().path()) => {

@@ -50,6 +50,8 @@ pub async fn restore(
     context: &Context,
     file: SnapshotUpload,
 ) -> Result<v1::RestoreSnapshotResponse, Status> {
+    pipeline.state.check_not_frozen()?;
+
     let sealed = pipeline.state.keys.is_sealed();
     if !sealed && !context.forwarded && !pipeline.state.node.is_active() {
         if context.options.no_forwarding {

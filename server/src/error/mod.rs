@@ -147,6 +147,13 @@ impl Error {
         Self::new(Code::FailedPrecondition, "NOT_PASSED_ON", message)
     }
 
+    /// This server is an open snapshot, and the request does more than read it.
+    pub fn snapshot_read_only() -> Self {
+        let message = "this server is a read-only snapshot: it cannot write, contact other systems \
+             or act as a cluster; send the request to a running cluster";
+        Self::new(Code::FailedPrecondition, "SNAPSHOT_READ_ONLY", message)
+    }
+
     /// The request is node-local, but only the active node can spend a use of its token.
     pub fn needs_active_node() -> Self {
         let message = "this request is not forwarded, so a token with limited uses must send it to \

@@ -44,6 +44,8 @@ impl UnauthenticatedCall for v1::JoinRequest {
         instance: &Instance,
         _remote: Option<SocketAddr>,
     ) -> Result<v1::JoinResponse, Error> {
+        instance.state.check_not_frozen()?;
+
         let node = &instance.state.node;
         let (field, members) = match self.leader_api_address.as_str() {
             "" => ("peer_addresses", std::mem::take(&mut self.peer_addresses)),

@@ -3,7 +3,10 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use tenure_core::{token::Administer, types::Secret};
+use tenure_core::{
+    token::Administer,
+    types::{Secret, UnixMillis},
+};
 use tenure_proto::v1;
 use tenure_raft::{limits::CLUSTER_VERSION, node::Quorum};
 use tonic::Code;
@@ -27,6 +30,8 @@ impl UnauthenticatedCall for v1::InitRequest {
         instance: &Instance,
         _remote: Option<SocketAddr>,
     ) -> Result<v1::InitResponse, Error> {
+        instance.state.check_not_frozen()?;
+
         // A separate task finishes initialization even if the caller disconnects.
         let sealer = Arc::clone(&instance.sealer);
         let founding = instance.founding.clone();
@@ -87,6 +92,8 @@ impl UnauthenticatedCall for v1::UnsealRequest {
         instance: &Instance,
         remote: Option<SocketAddr>,
     ) -> Result<v1::UnsealResponse, Error> {
+        instance.state.check_not_frozen()?;
+
         let share = Secret::new(std::mem::take(&mut self.share));
         let reset = self.reset;
         let migrate = self.migrate;
@@ -163,7 +170,10 @@ fn status_to_proto(instance: &Instance, status: seal::SealStatus) -> v1::SealSta
     let mut problems = instance.problems.all();
     problems.retain(|problem| is_held || problem.kind != EXPIRATION_HELD);
 
+    let snapshot_time = instance.state.node.frozen_time_ms().map(UnixMillis::new);
+
     v1::SealStatus {
+        snapshot_time: snapshot_time.map(timestamp),
         problems: problems.into_iter().map(problem_to_proto).collect(),
         recovery_seal: status.provider.is_some(),
         r#type: status.provider.unwrap_or_else(|| "shamir".to_owned()),

@@ -42,6 +42,9 @@ impl Pipeline {
         let outcome = loop {
             // Authenticate, route, authorize and plan.
             let (attempt, decision) = running.plan().await?;
+            if self.state.node.is_frozen() && !self.snapshot_allows(call, context, &decision) {
+                return Err(Error::snapshot_read_only());
+            }
             if decision.leads_to_a_commit() {
                 self.admit_write(call, context, Some(&decision))?;
             }

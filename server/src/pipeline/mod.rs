@@ -6,6 +6,7 @@
 //! | rate limit | `call` | `rate_limit.rs` |
 //! | admit a write | `execute` | `write_admission.rs` |
 //! | authenticate, route, authorize, plan | `execute_authorized` in `execution.rs` | `decide.rs` |
+//! | restrict an open snapshot | `execute_authorized` | `read_only.rs` |
 //! | audit the request | `execute_authorized` | `audit.rs` |
 //! | commit | `execute_authorized` | `state/submitter.rs` |
 //! | external call | `execute_authorized` | `follow_up.rs`, then `effect.rs` |
@@ -52,6 +53,7 @@ pub mod older_leader;
 mod parameters;
 mod planned;
 mod rate_limit;
+mod read_only;
 mod recheck;
 mod response;
 mod self_removal;

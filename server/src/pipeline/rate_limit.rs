@@ -8,7 +8,8 @@ use super::{AnyCall, Pipeline};
 use crate::state::{RateLimitHeaders, RateLimited};
 
 /// Marks a request that this node makes itself while it configures a new cluster. That configuration
-/// may contain a rate limit, which must not prevent its own completion.
+/// may contain a rate limit, which must not prevent its own completion. Requests to an open snapshot
+/// are exempt too.
 #[derive(Clone, Copy)]
 pub struct RateLimitExempt;
 

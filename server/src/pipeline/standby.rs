@@ -54,6 +54,8 @@ impl Pipeline {
         context: &Context,
         active_node: &mut ActiveNodeWait<'_>,
     ) -> Result<Option<CallResponse>, Status> {
+        self.state.check_not_frozen()?;
+
         let kind = call.kind();
         check_forwardable(kind.access, context)?;
         self.check_for_older_leader(call, context).await?;

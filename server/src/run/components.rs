@@ -3,8 +3,9 @@
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
+use tenure_core::token::TtlConfig;
 use tenure_edge::telemetry::Metrics;
-use tenure_raft::node::Node;
+use tenure_raft::{node::Node, state::FrozenState};
 use tokio::runtime::Handle;
 use tonic::service::Routes;
 
@@ -13,7 +14,7 @@ use super::{
     settings::{node_config, ttl_config},
 };
 use crate::{
-    api::{ForwardReceiver, Services, http},
+    api::{ForwardReceiver, Services, SnapshotGate, http},
     audit::Audit,
     backup::SnapshotSaver,
     config::Config,
@@ -23,7 +24,10 @@ use crate::{
     problems::Problems,
     seal::{Attempts, ConfiguredSeals, SealJoinGate, Sealer, ShareRateLimiter},
     self_init::{Applier, Founding},
-    state::{ExpirationWakeup, Keys, RateLimiter, RecordChanges, State, StateObserver, WatchIndex},
+    state::{
+        ExpirationWakeup, Keys, RateLimiter, RecordChanges, State, StateObserver, Unsealed,
+        WatchIndex,
+    },
     streams::Streams,
     telemetry::NodeMetrics,
 };
@@ -47,6 +51,32 @@ pub(super) struct Observers {
     watches: Arc<WatchIndex>,
 }
 
+impl Observers {
+    pub fn state_observer(&self) -> StateObserver {
+        let credentials = Arc::clone(&self.credentials);
+
+        StateObserver {
+            keys: Arc::clone(&self.keys),
+            wakeup: Arc::clone(&self.wakeup),
+            rates: Arc::clone(&self.rates),
+            records: Arc::clone(&self.records),
+            watches: Arc::clone(&self.watches),
+            on_revocation_queued: Box::new(move || credentials.notify_queued()),
+        }
+    }
+
+    fn state(&self, node: Node, ttl: TtlConfig) -> State {
+        State {
+            node,
+            keys: Arc::clone(&self.keys),
+            ttl: Arc::new(ArcSwap::from_pointee(ttl)),
+            waiting: Arc::default(),
+            contention: Arc::default(),
+            pins: Arc::default(),
+        }
+    }
+}
+
 impl Components {
     pub async fn start(
         config: &Config,
@@ -64,8 +94,34 @@ impl Components {
 
         let state = start_store(config, &observers, &seals, receiver, raft_runtime).await?;
         let instance = build_instance(config, state, seals, applier, &metrics).await?;
-        let services = build_services(config, &instance, &observers);
+        let services = build_services(config, &instance, &observers, None);
         let _ = pipeline_slot.set(Arc::clone(&services.pipeline));
+
+        Ok(Self {
+            instance,
+            services,
+            observers,
+            metrics,
+        })
+    }
+
+    /// Builds an unsealed server without Raft, on a state that `observers` have loaded.
+    pub async fn frozen(
+        config: &Config,
+        observers: Observers,
+        state: FrozenState,
+        keys: Unsealed,
+        gate: SnapshotGate,
+        metrics: Arc<Metrics>,
+    ) -> Result<Self, RunError> {
+        let node = Node::frozen(node_config(config), state)?;
+        let state = observers.state(node, ttl_config(config)?);
+        // The keys of a frozen state are current at every revision.
+        state.keys.open(keys, u64::MAX);
+
+        let seals = Arc::new(ConfiguredSeals::from_config(&config.seal));
+        let instance = build_instance(config, state, seals, None, &metrics).await?;
+        let services = build_services(config, &instance, &observers, Some(gate));
 
         Ok(Self {
             instance,
@@ -95,33 +151,16 @@ async fn start_store(
         gate.set_founder(self_init.founder.as_str());
     }
 
-    let credentials = Arc::clone(&observers.credentials);
-    let observer = StateObserver {
-        keys: Arc::clone(&observers.keys),
-        wakeup: Arc::clone(&observers.wakeup),
-        rates: Arc::clone(&observers.rates),
-        records: Arc::clone(&observers.records),
-        watches: Arc::clone(&observers.watches),
-        on_revocation_queued: Box::new(move || credentials.notify_queued()),
-    };
-
     let node = Node::start_on(
         raft_runtime,
         node_config(config),
-        Arc::new(observer),
+        Arc::new(observers.state_observer()),
         Arc::new(gate),
         Routes::new(receiver.service()),
     )
     .await?;
 
-    Ok(State {
-        node,
-        keys: Arc::clone(&observers.keys),
-        ttl: Arc::new(ArcSwap::from_pointee(ttl)),
-        waiting: Arc::default(),
-        contention: Arc::default(),
-        pins: Arc::default(),
-    })
+    Ok(observers.state(node, ttl))
 }
 
 /// Checks the seal against the stored one, and opens the audit devices.
@@ -142,10 +181,13 @@ async fn build_instance(
         config.storage.role,
         Arc::clone(&seals),
     ));
-    sealer
-        .validate_seal_config()
-        .await
-        .map_err(RunError::Seal)?;
+    // A frozen node starts unsealed, and has no seal provider.
+    if !state.node.is_frozen() {
+        sealer
+            .validate_seal_config()
+            .await
+            .map_err(RunError::Seal)?;
+    }
 
     let audit = Arc::new(Audit::default());
     audit.configure(config.audit.clone()).await;
@@ -171,6 +213,7 @@ fn build_services(
     config: &Config,
     instance: &Arc<Instance>,
     observers: &Observers,
+    snapshot_gate: Option<SnapshotGate>,
 ) -> Arc<Services> {
     let pipeline = Pipeline {
         state: instance.state.clone(),
@@ -194,5 +237,6 @@ fn build_services(
         pipeline: Arc::new(pipeline),
         streams: Streams::new(Arc::clone(&observers.watches), connections_max),
         snapshot_saver: SnapshotSaver::default(),
+        snapshot_gate,
     })
 }

@@ -35,6 +35,9 @@ pub enum RunError {
     /// Dev mode could not be set up.
     #[error("dev mode: {0}")]
     Dev(String),
+    /// A snapshot could not be opened, or its token expired.
+    #[error("{0}")]
+    Snapshot(String),
     /// The store stopped unexpectedly.
     #[error("the replicated store has stopped; see the log")]
     Stopped,

@@ -140,6 +140,17 @@ impl State {
         }
     }
 
+    /// Fails if the node serves an open snapshot.
+    ///
+    /// # Errors
+    /// SNAPSHOT_READ_ONLY.
+    pub fn check_not_frozen(&self) -> Result<(), Error> {
+        if self.node.is_frozen() {
+            return Err(Error::snapshot_read_only());
+        }
+        Ok(())
+    }
+
     /// Prepares a wait for an active node, for a request of this size.
     pub(crate) fn active_node_wait(&self, deadline: Instant, bytes: usize) -> ActiveNodeWait<'_> {
         let leadership = self.node.leadership();

@@ -41,7 +41,7 @@ pub(crate) enum RaftCommand {
     Recover(recover::RecoverArgs),
     /// Permanently stop the members that a recovery removed. Run it on the recovered cluster
     Fence(fence::FenceArgs),
-    /// Save, restore, inspect and verify snapshots
+    /// Save, restore, inspect, verify and open snapshots
     #[command(subcommand, arg_required_else_help = true)]
     Snapshot(snapshot::SnapshotCommand),
 }

@@ -136,7 +136,7 @@ impl NodeHealth {
             {
                 Self::Unaudited
             }
-            (true, false, Some(ha)) if ha.active => Self::Active,
+            (true, false, _) if is_active(status) => Self::Active,
             (true, false, _) => Self::Standby,
         }
     }
@@ -173,6 +173,11 @@ impl NodeHealth {
     }
 }
 
+/// An open snapshot counts as active, because its clients have no other node to use.
+fn is_active(status: &v1::SealStatus) -> bool {
+    status.snapshot_time.is_some() || status.ha.as_ref().is_some_and(|ha| ha.active)
+}
+
 async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> {
     let status = status(&services).await?;
     let node = &services.pipeline.state.node;
@@ -190,7 +195,7 @@ async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> 
     let mut body = json!({
         "initialized": status.initialized,
         "sealed": status.sealed,
-        "standby": !status.ha.as_ref().is_some_and(|ha| ha.active),
+        "standby": !is_active(&status),
         "performance_standby": false,
         "enterprise": false,
         "replication_performance_mode": "disabled",
@@ -222,11 +227,14 @@ fn problem_json(problem: &v1::Problem) -> Value {
     })
 }
 
-/// Adds the cluster's name and ID, which only an unsealed node reports.
+/// Adds the cluster's name and ID, which only an unsealed node reports, and an open snapshot's time.
 fn add_cluster_identity(body: &mut Value, status: &v1::SealStatus) {
     if !status.cluster_id.is_empty() {
         body["cluster_name"] = status.cluster_name.clone().into();
         body["cluster_id"] = status.cluster_id.clone().into();
+    }
+    if status.snapshot_time.is_some() {
+        body["snapshot_time"] = time(status.snapshot_time.as_ref());
     }
 }
 

@@ -6,6 +6,7 @@ mod broken;
 mod exact;
 mod held;
 mod interfaces;
+pub mod open;
 mod scheduled;
 pub mod seals;
 pub mod verify;

@@ -7,6 +7,7 @@
 mod input;
 #[cfg(feature = "server")]
 mod offline;
+mod open;
 mod save;
 mod shares;
 mod verify;
@@ -42,6 +43,8 @@ pub(crate) enum SnapshotCommand {
     /// a server
     #[command(after_help = verify::HELP)]
     Verify(verify::VerifyArgs),
+    /// Serve a snapshot file read-only on 127.0.0.1, until interrupted. Does not contact its cluster
+    Open(open::OpenArgs),
 }
 
 /// The flag that selects the seal provider for a snapshot file.
@@ -105,6 +108,7 @@ pub(crate) async fn run(
         SnapshotCommand::Restore(args) => restore(args, context).await,
         SnapshotCommand::Inspect(args) => inspect(&args, context).await,
         SnapshotCommand::Verify(args) => verify::run(&args, context).await,
+        SnapshotCommand::Open(args) => open::run(&args, context.console).await,
     }
 }
 
