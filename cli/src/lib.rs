@@ -177,6 +177,12 @@ fn usage(error: &clap::Error, arg_count: usize, console: &mut Console) -> u8 {
         return code;
     }
 
+    if let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg)
+        && let Some(failure) = secret_input::misplaced_key_share(argument)
+    {
+        return report(&failure, console);
+    }
+
     console.error(text.trim_end());
     if let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) {
         let suggestions = suggest::similar_commands(&definition(), word);

@@ -7,6 +7,7 @@ use std::{
     path::PathBuf,
 };
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use tenure_client::Secret;
 use tenure_core::types::text;
 use zeroize::Zeroizing;
@@ -104,6 +105,19 @@ pub(crate) async fn password(
     let text = text::from_utf8(&bytes)
         .map_err(|error| Failure::local(format!("Error reading {label}: {error}")))?;
     Ok(strip_newline(text::without_bom(text)))
+}
+
+/// Returns an error that does not repeat `argument`, if that invalid argument looks like a key share.
+pub(crate) fn misplaced_key_share(argument: &str) -> Option<Failure> {
+    let decoded = hex::decode(argument).or_else(|_| STANDARD.decode(argument));
+
+    // A cluster's only share is the key itself. Other shares have one more byte.
+    matches!(decoded.ok()?.len(), 32 | 33).then(|| {
+        Failure::local(
+            "Error: unexpected argument or missing file (not shown, because it may be a key share). \
+             Enter key shares at the prompt or on standard input; see -help",
+        )
+    })
 }
 
 /// Warns that a secret was passed as an argument.

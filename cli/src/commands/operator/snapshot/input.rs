@@ -16,6 +16,7 @@ use crate::{
     failure::Failure,
     files::{FileCursor, open_input},
     progress::{Counter, Progress, Unit},
+    secret_input::misplaced_key_share,
 };
 
 /// The read buffer size.
@@ -49,7 +50,10 @@ pub(super) async fn with_input<T: Send + 'static>(
 
     let owned_path = path.to_owned();
     let opened = spawn_blocking(move || open_input(&owned_path)).await;
-    let file = opened.map_err(io::Error::other).flatten().map_err(failed)?;
+    let file = opened
+        .map_err(io::Error::other)
+        .flatten()
+        .map_err(|error| misplaced_key_share(&name).unwrap_or_else(|| failed(error)))?;
 
     let size = file.metadata().map_err(failed)?.len();
     let progress = Progress::start("Verifying snapshot", Unit::BytesWithTotal(size));

@@ -171,6 +171,24 @@ fn a_disabled_seal_is_used_and_other_settings_are_not() {
 }
 
 #[test]
+fn a_share_in_the_arguments_is_rejected_and_not_printed() {
+    run(async |scenario| {
+        let drill = Drill::new(scenario, &Fixture::load(STATIC).snapshot())?;
+
+        for share in ["ab".repeat(32), "ab".repeat(33), "Zm9v".repeat(11)] {
+            for arguments in ["-share", "backup.snap", "backup.snap -share"] {
+                let output = drill.shell(&format!("verify {arguments} {share}"), "")?;
+
+                expect_failure(&output, "may be a key share")?;
+                ensure!(!format!("{output:?}").contains(&share), "{output:?}");
+            }
+        }
+
+        Ok(())
+    });
+}
+
+#[test]
 fn a_pipe_is_verified_and_leaves_no_file() {
     run(async |scenario| {
         let fixture = Fixture::load(STATIC);
