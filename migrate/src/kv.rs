@@ -464,7 +464,11 @@ impl VersionedSecret<'_> {
                 .await?;
         }
 
-        if plan.write_settings {
+        // A recovery keeps the metadata that a client wrote meanwhile, and fails verification.
+        let may_replace =
+            !self.migration.source.is_snapshot || recovery::has_copied_settings(source, copy);
+
+        if plan.write_settings && may_replace {
             self.write_settings(source.settings.clone(), Some(copy))
                 .await
         } else {

@@ -43,15 +43,18 @@ pub(crate) fn resolve(migration: &Migration, comparison: Comparison) -> Result<O
 
 /// Returns whether Tenure's secret holds only what an interrupted copy could have written.
 pub(crate) fn is_partial_copy(source: &History, target: &History) -> bool {
-    let has_copied_settings = source.settings.iter().all(|(name, wanted)| {
+    has_copied_settings(source, target) && Plan::new(source, target).highest_removed == 0
+}
+
+/// Returns whether Tenure's secret has only the settings that a copy writes.
+pub(crate) fn has_copied_settings(source: &History, target: &History) -> bool {
+    source.settings.iter().all(|(name, wanted)| {
         let found = target.settings.get(name).unwrap_or(&Value::Null);
 
         // A copy raises the limit while it appends versions.
         is_equivalent(wanted, found)
             || name == "max_versions" && found.as_u64() == Some(source.span())
-    });
-
-    has_copied_settings && Plan::new(source, target).highest_removed == 0
+    })
 }
 
 /// Reports a secret whose versions are all deleted, and returns whether it is one. Its copy would
