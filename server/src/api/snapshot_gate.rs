@@ -35,7 +35,7 @@ impl SnapshotGate {
             .is_some_and(|expires| now >= Duration::from_millis(expires.get()))
     }
 
-    /// Returns whether a request may be routed. No admitted request carries another token.
+    /// Returns whether a request may be routed. No admitted request has another token in its headers.
     pub(super) fn admit(&self, request: &mut Request<Body>) -> bool {
         let metadata = MetadataMap::from_headers(request.headers().clone());
         let token = token_from_metadata(&metadata).ok().flatten();

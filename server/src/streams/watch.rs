@@ -90,6 +90,11 @@ impl Streams {
         budget: Option<ResponseBudget>,
     ) -> Result<WatchStream, Error> {
         let action = watch_action(&request)?;
+        if action.names_tokens {
+            // Each named token authorizes its own events, but an open snapshot accepts only one.
+            pipeline.state.check_not_frozen()?;
+        }
+
         // The watch keeps only the tokens' hashes.
         let tokens = Zeroizing::new(std::mem::take(&mut request.tokens));
         let tokens: Vec<Option<TokenId>> = tokens

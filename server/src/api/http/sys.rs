@@ -294,7 +294,7 @@ async fn leader(services: Arc<Services>) -> Result<Reply, Status> {
 
     let ha = status.ha.unwrap_or_default();
     let body = json!({
-        "ha_enabled": true,
+        "ha_enabled": status.snapshot_time.is_none(),
         "is_self": ha.active,
         "leader_address": ha.leader_address,
         "leader_cluster_address": peer_url(&ha.leader_cluster_address),

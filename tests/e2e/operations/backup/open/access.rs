@@ -1,6 +1,7 @@
 //! An open snapshot accepts one token, and gives nobody more access than a restore would.
 
-use tenure_client::proto::CreateTokenRequest;
+use prost::Message;
+use tenure_client::proto::{CreateTokenRequest, WatchRequest};
 use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{ServerCluster, ServerOptions};
 use tonic::Code;
@@ -12,6 +13,7 @@ use crate::support::raw_grpc;
 use crate::{TestResult, create_token, run, seconds, single_node, token_request};
 
 const LOOKUP: &str = "auth/token/lookup-self";
+const WATCH: &str = "/tenure.v1.LeaseService/Watch";
 
 async fn auto_unsealed(scenario: &Scenario) -> TestResult<ServerCluster> {
     let options = ServerOptions { extra_config: static_seal(1, None), ..ServerOptions::new(1)? };
@@ -52,6 +54,14 @@ fn the_cluster_and_the_snapshot_reject_each_others_tokens() {
                 ensure!(code == needs_token.then_some(Code::Unauthenticated), "{method}: {code:?}");
             }
         }
+
+        // A watch also takes tokens in its message.
+        let watch =
+            WatchRequest { tokens: vec![root.expose().to_owned()], ..WatchRequest::default() };
+        let result =
+            raw_grpc::call(&channel, WATCH, watch.encode_to_vec(), Some(&open.token)).await;
+        let code = result.err().map(|status| status.code());
+        ensure!(code == Some(Code::FailedPrecondition), "a watch for another token: {code:?}");
 
         http.send("HEAD", "/ui/", "accept-encoding: gzip\r\n", "").await?.must_be(200)?;
         Ok(())

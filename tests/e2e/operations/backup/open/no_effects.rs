@@ -3,9 +3,9 @@
 //! new ones are covered automatically.
 
 use std::net::{SocketAddr, TcpListener};
-use std::time::Duration;
 
 use serde_json::{Value, json};
+use tenure_tests::server_cluster::WAIT_TIMEOUT;
 use tokio::time::timeout;
 use tonic::Code;
 
@@ -16,8 +16,27 @@ use crate::{TestResult, run, single_node};
 
 /// Every object has this name, which also fills every path parameter.
 const NAME: &str = "app";
-/// How long a stream that stays open is observed.
-const STREAM_TIME: Duration = Duration::from_secs(2);
+/// The prefixes of the RPCs that may succeed. Tidying only reports pending cleanup.
+const READING_RPCS: &[&str] =
+    &["Check", "Count", "Get", "List", "Lookup", "Read", "Scan", "Tidy", "Watch"];
+/// The prefixes of the paths on which a POST may succeed, because it only reads or computes.
+const READING_POSTS: &[&str] = &[
+    "auth/token/lookup",
+    "auth/token/tidy",
+    "identity/oidc/introspect",
+    "pki/ocsp",
+    "sys/capabilities",
+    "sys/leases/tidy",
+    "sys/tools/",
+    "transit/datakey/",
+    "transit/encrypt/",
+    "transit/hash",
+    "transit/hmac/",
+    "transit/random",
+    // As in Vault, revoking a malformed lease ID succeeds.
+    "sys/leases/revoke/app",
+    "sys/revoke/app",
+];
 
 #[test]
 fn no_call_writes_or_contacts_another_system() {
@@ -172,6 +191,7 @@ async fn call_every_endpoint(http: &mut Http) -> TestResult {
     let paths = document["paths"].as_object().ok_or("no paths")?;
     ensure!(paths.len() > 200, "only {} paths", paths.len());
 
+    let mut wrong = Vec::new();
     for (pattern, item) in paths {
         let path = fill_parameters(pattern);
 
@@ -180,15 +200,21 @@ async fn call_every_endpoint(http: &mut Http) -> TestResult {
                 continue;
             }
 
-            // Clients retry a 503 or a 504, which could never help.
-            let response = http.request(method, &path, "").await?;
-            ensure!(response.status <= 500, "{method} {path}: {response:?}");
+            let status = http.request(method, &path, "").await?.status;
+            let may_succeed = match method {
+                "GET" | "HEAD" => true,
+                "POST" => READING_POSTS.iter().any(|prefix| path.starts_with(prefix)),
+                _ => false,
+            };
 
-            let is_change = matches!(method, "PATCH" | "DELETE");
-            ensure!(!is_change || response.status >= 400, "{method} {path} succeeded");
+            // Clients retry a 503 or a 504, which could never help.
+            if status > 500 || (status < 400 && !may_succeed) {
+                wrong.push(format!("{method} {path}: {status}"));
+            }
         }
     }
 
+    ensure!(wrong.is_empty(), "{wrong:#?}");
     Ok(())
 }
 
@@ -203,13 +229,26 @@ fn fill_parameters(pattern: &str) -> String {
 
 async fn call_every_rpc(open: &OpenSnapshot) -> TestResult {
     let channel = open.channel()?;
+    let mut wrong = Vec::new();
 
     for method in raw_grpc::methods() {
         let call = raw_grpc::call(&channel, &method, Vec::new(), Some(&open.token));
-        if let Ok(Err(status)) = timeout(STREAM_TIME, call).await {
-            ensure!(status.code() != Code::Unavailable, "{method}: {status:?}");
+        let result = timeout(WAIT_TIMEOUT, call).await.map_err(|_| format!("{method} hangs"))?;
+        let code = result.err().map_or(Code::Ok, |status| status.code());
+
+        let (_, name) = method.rsplit_once('/').ok_or("no method name")?;
+        let is_expected = match code {
+            Code::Ok => READING_RPCS.iter().any(|prefix| name.starts_with(prefix)),
+            Code::Cancelled | Code::DeadlineExceeded | Code::Internal | Code::Unavailable => false,
+            // The call did not get past the token check, so it tested nothing.
+            Code::Unauthenticated => false,
+            _ => true,
+        };
+        if !is_expected {
+            wrong.push(format!("{method}: {code:?}"));
         }
     }
 
+    ensure!(wrong.is_empty(), "{wrong:#?}");
     Ok(())
 }
