@@ -295,8 +295,7 @@ impl VersionedSecret<'_> {
         let target = self.load_target(found.as_ref()).await?;
         let plan = Plan::new(&source, &target);
 
-        let can_resume =
-            migration.state.get(name).is_some() && recovery::is_partial_copy(&source, &target);
+        let can_resume = recovery::can_resume(migration.state.get(name), &source, &target)?;
         let comparison = if can_resume {
             Comparison::Missing
         } else {
@@ -311,18 +310,40 @@ impl VersionedSecret<'_> {
             return Ok(outcome);
         }
 
-        migration.state.set(name, Some(Entry::default()))?;
-        self.write(&source, found.is_some().then_some(&target), &plan)
-            .await
-            .map_err(|error| Error {
-                remedy: "Tenure may serve an old version or a placeholder as the current one. \
-                    Fix the cause, and run the command again to finish the copy."
-                    .into(),
-                ..error
-            })?;
+        migration
+            .state
+            .set(name, Some(recovery::unfinished_entry(&target)))?;
+        let existing = found.is_some().then_some(&target);
 
-        migration.state.set(name, None)?;
-        Ok(Outcome::Created)
+        let Err(mut error) = self.write(&source, existing, &plan).await else {
+            migration.state.set(name, None)?;
+            return Ok(Outcome::Created);
+        };
+
+        // After a timeout or a 5xx, the write may still be applied.
+        let was_rejected = matches!(error.status, Some(400..500));
+        if was_rejected && matches!(migration.target.read(&path).await, Ok(None)) {
+            migration.state.set(name, None)?;
+        } else {
+            error.remedy = "Tenure may serve an old version or a placeholder as the current one. \
+                Fix the cause, and run the command again to finish the copy."
+                .into();
+        }
+
+        Err(error)
+    }
+
+    /// Records which secret this recovery has created, so that no later run appends to another.
+    async fn record_partial_recovery(&self) -> Result<()> {
+        let metadata = self
+            .migration
+            .target
+            .read(&self.endpoint("metadata"))
+            .await?;
+        let metadata = metadata.ok_or_else(|| Error::not_verified("its metadata"))?;
+
+        let entry = recovery::unfinished_entry(&parse_history(&metadata)?);
+        self.migration.state.set(self.name, Some(entry))
     }
 
     /// Deletes the versions that a rejected copy has written.
@@ -428,6 +449,10 @@ impl VersionedSecret<'_> {
             let data = data.as_str();
             let body = Zeroizing::new(format!(r#"{{"options":{{"cas":{cas}}},"data":{data}}}"#));
             target.write_text(&self.endpoint("data"), &body).await?;
+
+            if number == 1 && self.migration.source.is_snapshot {
+                self.record_partial_recovery().await?;
+            }
         }
 
         // The new versions may need changes too, so plan again from what Tenure returns.
@@ -462,6 +487,10 @@ impl VersionedSecret<'_> {
                 .target
                 .write(&self.endpoint(endpoint), &body)
                 .await?;
+        }
+
+        if self.migration.source.is_snapshot && !plan.undelete.is_empty() {
+            recovery::report_undeleted(self.migration, self.name);
         }
 
         // A recovery keeps the metadata that a client wrote meanwhile, and fails verification.

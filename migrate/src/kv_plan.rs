@@ -22,6 +22,7 @@ pub(crate) const VERSIONS_MAX: u64 = KV_VERSIONS_MAX as u64;
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct History {
+    pub created_time: String,
     pub current_version: u64,
     pub current_metadata_version: u64,
     #[serde(skip)]

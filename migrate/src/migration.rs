@@ -67,6 +67,8 @@ pub(crate) struct Migration {
     /// The objects that this run found on the source, with their outcomes.
     seen: RefCell<HashMap<String, (Kind, Option<Outcome>)>>,
     failures: RefCell<BTreeMap<String, Error>>,
+    /// The arguments of `-exclude` that have skipped something.
+    used_exclusions: RefCell<Vec<String>>,
     is_stopped: Cell<bool>,
 }
 
@@ -86,6 +88,7 @@ impl Migration {
             failures: RefCell::default(),
             summary: RefCell::default(),
             seen: RefCell::default(),
+            used_exclusions: RefCell::default(),
             is_stopped: Cell::new(false),
         }
     }
@@ -107,9 +110,27 @@ impl Migration {
         self.is_stopped.get()
     }
 
-    /// Returns whether steps for this object are not run.
+    /// Returns whether steps for this object are not run, and records the exclusions that match.
     pub fn skips(&self, name: &str) -> bool {
-        self.is_stopped.get() || is_under_any(name, &self.options.exclude)
+        let mut used = self.used_exclusions.borrow_mut();
+        for path in &self.options.exclude {
+            if is_under(name, path) && !used.contains(path) {
+                used.push(path.clone());
+            }
+        }
+
+        self.is_stopped.get() || is_under_any(name, &used)
+    }
+
+    /// Returns the arguments of `-exclude` that have skipped nothing so far, unless they are in an
+    /// excluded directory.
+    pub fn unused_exclusions(&self) -> Vec<&str> {
+        let used = self.used_exclusions.borrow();
+        let paths = self.options.exclude.iter();
+        paths
+            .map(|path| path.trim_matches('/'))
+            .filter(|path| !is_under_any(path, &used))
+            .collect()
     }
 
     /// Returns whether changes to this object in Tenure may be replaced.
@@ -353,8 +374,10 @@ impl Migration {
 
 /// Returns whether a name equals one of these paths, or is under one.
 fn is_under_any(name: &str, paths: &[String]) -> bool {
-    paths.iter().any(|path| {
-        let rest = name.strip_prefix(path.trim_matches('/'));
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    })
+    paths.iter().any(|path| is_under(name, path))
+}
+
+fn is_under(name: &str, path: &str) -> bool {
+    let rest = name.strip_prefix(path.trim_matches('/'));
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

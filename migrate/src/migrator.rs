@@ -134,6 +134,10 @@ impl Migrator {
             access::compare(&migration, &mounts).await;
         }
 
+        for path in migration.unused_exclusions() {
+            (migration.options.progress)(&format!("WARNING! -exclude={path} skipped nothing"));
+        }
+
         migration.finish().into_report()
     }
 }

@@ -10,6 +10,7 @@ use crate::{
     kv_plan::{History, Plan},
     migration::{Migration, Options},
     report::Outcome,
+    state::Entry,
 };
 
 /// Rejects the options that would undo changes that were made after the snapshot.
@@ -38,6 +39,32 @@ pub(crate) fn resolve(migration: &Migration, comparison: Comparison) -> Result<O
             "Skip it with -exclude=PATH. To get an old value back, use `tenure kv undelete`, or \
              pipe it from `tenure kv get -format=json -field=data` to `tenure kv put PATH -`.",
         )),
+    }
+}
+
+/// Returns the state entry of an unfinished copy, which identifies the secret by its creation time.
+pub(crate) fn unfinished_entry(target: &History) -> Entry {
+    Entry {
+        target: target.created_time.clone(),
+        ..Entry::default()
+    }
+}
+
+/// Returns whether Tenure's secret is the unfinished copy of this state entry. Fails if that is
+/// unknown, because the run stopped before it recorded the creation time.
+pub(crate) fn can_resume(entry: Option<Entry>, source: &History, target: &History) -> Result<bool> {
+    let Some(entry) = entry.filter(|_| is_partial_copy(source, target)) else {
+        return Ok(false);
+    };
+
+    match (entry.target.as_str(), target.current_version) {
+        ("", 0) => Ok(true),
+        ("", 1) if source.current_version > 1 => Err(Error::new(
+            "Conflict: it has only its first version, from an interrupted copy or from a client.",
+            "Unless a client wrote it, remove it with `tenure kv metadata delete`, and run the \
+             command again.",
+        )),
+        (created_time, _) => Ok(created_time == target.created_time),
     }
 }
 
@@ -73,6 +100,16 @@ pub(crate) fn report_if_unreadable(migration: &Migration, name: &str, source: &H
     is_unreadable
 }
 
+/// Reports that the copy has cancelled the deletions which Tenure scheduled for its versions.
+pub(crate) fn report_undeleted(migration: &Migration, name: &str) {
+    migration.differs(
+        name,
+        "It has versions without a deletion time in the snapshot, so delete_version_after does \
+         not apply to their copies.",
+        "Delete the versions that must not stay readable.",
+    );
+}
+
 /// Reports the deleted versions and the scheduled deletions of a secret that is being copied.
 pub(crate) fn report_deletions(migration: &Migration, name: &str, source: &History) {
     for (number, version) in &source.versions {
@@ -96,6 +133,39 @@ pub(crate) fn report_deletions(migration: &Migration, name: &str, source: &Histo
                 "Delete the versions that must not be readable.",
             ),
             _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn history(created_time: &str, current_version: u64) -> History {
+        History {
+            created_time: created_time.to_owned(),
+            current_version,
+            ..History::default()
+        }
+    }
+
+    #[test]
+    fn only_the_recorded_secret_is_resumed() {
+        let source = history("yesterday", 3);
+
+        for (recorded, versions, expected) in [
+            (Some("today"), 1, Some(true)),
+            (Some("today"), 4, Some(false)),
+            (Some("earlier"), 1, Some(false)),
+            (Some(""), 0, Some(true)),
+            (Some(""), 1, None),
+            (Some(""), 2, Some(false)),
+            (None, 1, Some(false)),
+        ] {
+            let entry = recorded.map(|time| unfinished_entry(&history(time, 0)));
+            let result = can_resume(entry, &source, &history("today", versions));
+
+            assert_eq!(result.ok(), expected, "{recorded:?}, {versions}");
         }
     }
 }

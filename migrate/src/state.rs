@@ -24,7 +24,7 @@ use crate::error::{Error, Result};
 pub(crate) struct Entry {
     /// The fingerprint of the source when it was copied. Empty if the copy is unfinished.
     pub source: String,
-    /// The fingerprint of the copy.
+    /// The fingerprint of the copy. For an unfinished mount or recovery, its accessor or creation time.
     pub target: String,
     /// For an unfinished kv secret: the number of versions that are known to be copies.
     pub versions: u64,

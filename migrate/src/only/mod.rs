@@ -7,7 +7,7 @@ use std::collections::HashSet;
 
 use self::selection::Selection;
 use crate::{
-    error::SetupError,
+    error::{Error, SetupError},
     http::check_path,
     kv,
     migration::{Migration, Options},
@@ -54,6 +54,7 @@ pub(crate) async fn copy(migration: &Migration) {
         migration.step(&source.path, check).await;
     }
 
+    check_exclusions(migration).await;
     if migration.failure_under("").is_some() {
         return;
     }
@@ -69,6 +70,25 @@ pub(crate) async fn copy(migration: &Migration) {
     }
 
     report_unfulfilled(migration, &selections);
+}
+
+/// Fails each exclusion that skipped no secret. A mistyped one would copy what it should keep out.
+async fn check_exclusions(migration: &Migration) {
+    // After a failure, some paths may not have been visited.
+    if migration.failure_under("").is_some() {
+        return;
+    }
+
+    // The steps for a mount's settings have not run yet.
+    let unused = migration.unused_exclusions().into_iter();
+    for path in unused.filter(|path| !path.starts_with("sys/mounts")) {
+        let error = Error::new(
+            "The path matches none of the secrets that -only selects.",
+            "Write it as for `tenure kv get`, without data/ or wildcards, or omit it.",
+        );
+        let name = format!("-exclude={path}");
+        migration.step::<()>(&name, async { Err(error) }).await;
+    }
 }
 
 /// Returns the report's name for an argument. It is not a path, so `-exclude` cannot skip it.

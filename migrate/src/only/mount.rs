@@ -25,13 +25,9 @@ pub(super) fn check_destination(
     });
 
     if let Some(occupant) = occupant
-        && (&occupant.path, &occupant.backend, occupant.is_versioned)
-            != (&mount.path, &mount.backend, mount.is_versioned)
+        && let Some(difference) = difference(mount, occupant)
     {
-        let problem = format!(
-            "Conflict: Tenure's mount {} has another path, type or kv version.",
-            occupant.path
-        );
+        let problem = format!("Conflict: Tenure's mount {} {difference}.", occupant.path);
         return Err(Error::new(problem, COPY_BY_HAND));
     }
 
@@ -52,6 +48,19 @@ pub(super) fn check_destination(
     }
 
     Ok(())
+}
+
+/// Returns why Tenure's mount cannot receive the secrets of the source's, if it cannot.
+fn difference(source: &Mount, target: &Mount) -> Option<&'static str> {
+    if source.path != target.path {
+        Some("overlaps this path")
+    } else if source.backend != target.backend {
+        Some("is not a kv mount")
+    } else if source.is_versioned != target.is_versioned {
+        Some("has another kv version")
+    } else {
+        None
+    }
 }
 
 /// Creates the mount if it is missing. Returns whether its secrets may be copied.

@@ -27,7 +27,7 @@ impl Selection {
         let Some((mount, directory)) = found else {
             return Err(Error::new(
                 "The path is not in a kv mount of the source.",
-                "Name a kv secret, directory or mount by its path on the source.",
+                "-only copies only kv data. Name a secret, directory or mount by its path on the source.",
             ));
         };
 

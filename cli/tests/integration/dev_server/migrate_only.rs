@@ -151,6 +151,8 @@ fn invalid_arguments_and_dry_runs_write_nothing() {
         ("-only=secret/ap", 2, "matches no secret"),
         ("-only=secret/data/app", 2, "matches no secret"),
         ("-exclude=secret", 2, "matches no secret"),
+        ("-exclude=secret/data/app", 2, "matches none of the secrets"),
+        ("-exclude='secret/a*'", 2, "matches none of the secrets"),
         ("-only=sec", 2, "not in a kv mount"),
         ("-only=auth/token", 2, "not in a kv mount"),
         ("-only=sys/policies", 2, "not in a kv mount"),
@@ -257,6 +259,52 @@ fn an_interrupted_recovery_resumes_after_the_snapshot_is_reopened() {
 }
 
 #[test]
+fn a_failed_recovery_does_not_resume_on_another_secret() {
+    let server = server_with_snapshot(
+        "for k in good bad; do tenure kv put secret/app k=$k; done",
+        "true",
+    );
+    let migration = Migration::from_snapshot(&server);
+
+    // The first token writes nothing, and the second writes one version.
+    for capabilities in [r#"["read"]"#, r#"["read", "create"]"#] {
+        let policy = format!(r#"path "*" {{ capabilities = {capabilities} }}"#);
+        let token = server.token_with_policy(&policy);
+        server.run("tenure kv metadata delete secret/app");
+        migration.check_as(&token, "-only=secret/app", 2, "HTTP 403");
+
+        server.run("tenure kv metadata delete secret/app; tenure kv put secret/app k=good");
+        migration.check("-only=secret/app", 2, "Conflict");
+        assert_eq!(value(&server, "secret/app"), "good");
+    }
+}
+
+#[test]
+fn exclusions_may_overlap() {
+    let server = server_with_snapshot(
+        "for name in app old/db; do tenure kv put secret/$name k=one; done",
+        "tenure secrets disable secret",
+    );
+
+    let flags = "-only=secret -exclude=secret/old/db -exclude=/secret/old/";
+    Migration::from_snapshot(&server).check(flags, 0, "Success!");
+
+    assert_eq!(value(&server, "secret/app"), "one");
+    assert_missing(&server, "secret/metadata/old/db");
+}
+
+#[test]
+fn a_version_that_escapes_a_newer_deletion_rule_is_reported() {
+    let server = server_with_snapshot(
+        "tenure kv put secret/app k=one",
+        "tenure kv metadata delete secret/app
+         tenure write secret/config delete_version_after=1h",
+    );
+
+    Migration::from_snapshot(&server).check("-only=secret/app", 0, "without a deletion time");
+}
+
+#[test]
 fn a_moved_mount_is_not_recreated() {
     let server = server_with_snapshot(
         "tenure kv put secret/app k=one",
@@ -267,7 +315,7 @@ fn a_moved_mount_is_not_recreated() {
     migration.check("-only=secret/app", 2, "has moved to moved/");
 
     server.run("tenure secrets enable -path=secret -version=1 kv");
-    migration.check("-only=secret/app", 2, "another path, type or kv version");
+    migration.check("-only=secret/app", 2, "has another kv version");
 
     server.run("tenure kv enable-versioning secret");
     migration.check("-only=secret/app", 0, "has moved to moved/");
@@ -280,7 +328,7 @@ fn a_selective_run_keeps_the_state_of_a_full_migration_valid() {
     let target = DevServer::start();
     let migration = Migration::from_server(&source, &target);
     source.run("for name in app app2 gone; do tenure kv put secret/$name k=one; done");
-    migration.check("", 0, "Success!");
+    migration.check("-exclude=secert", 0, "-exclude=secert skipped nothing");
 
     source.run(
         "for name in app app2; do tenure kv put secret/$name k=two; done
