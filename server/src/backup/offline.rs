@@ -50,7 +50,7 @@ pub enum UnsealError {
     )]
     NeedsProvider(String),
     /// The provider is unreachable, or does not have the snapshot's key.
-    #[error("the snapshot uses seal {kind:?} with key {key_id:?}, which failed: {problem}")]
+    #[error("the snapshot uses seal {kind:?} with key ID {key_id:?}, which failed: {problem}")]
     Provider {
         /// The snapshot's seal type.
         kind: String,

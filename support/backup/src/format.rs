@@ -35,7 +35,10 @@ const KIND_END: u8 = 3;
 #[derive(Debug, Error, Clone, PartialEq, Eq)]
 pub enum FormatError {
     /// The file does not start with Tenure's preamble.
-    #[error("not a Tenure snapshot; Vault and OpenBao snapshots cannot be restored")]
+    #[error(
+        "not a Tenure snapshot; Vault and OpenBao snapshots cannot be restored, and a file that you \
+         compressed must be decompressed first"
+    )]
     NotASnapshot,
     /// Written by a newer version.
     #[error(

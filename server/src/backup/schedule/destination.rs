@@ -48,6 +48,16 @@ pub(super) enum VerifyError {
     Undecodable(String),
 }
 
+impl VerifyError {
+    /// Returns advice about a file from before this node became active.
+    pub fn hint(&self) -> Option<&'static str> {
+        matches!(self, Self::Undecodable(_)).then_some(
+            "after a restore, an intact snapshot can have keys that this node lacks; check it with \
+             `tenure operator raft snapshot verify` before you delete it",
+        )
+    }
+}
+
 impl From<FormatError> for VerifyError {
     fn from(error: FormatError) -> Self {
         match error {

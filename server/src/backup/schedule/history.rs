@@ -91,7 +91,8 @@ impl History {
         if let Err(error) = self.verify(&newest).await {
             self.failures.inc();
             let file = self.locate(&newest);
-            tracing::warn!(file, %error, "the last snapshot is unusable; taking another");
+            let hint = error.hint();
+            tracing::warn!(file, %error, hint, "failed to verify the last snapshot; taking another");
             return Ok(None);
         }
         Ok(Some(newest))
@@ -229,7 +230,8 @@ impl History {
     async fn verify_older(&self, snapshot: &Snapshot) -> Result<(), VerifyError> {
         self.verify(snapshot).await.inspect_err(|error| {
             let file = self.locate(snapshot);
-            tracing::warn!(file, %error, "an older snapshot does not count towards retain");
+            let hint = error.hint();
+            tracing::warn!(file, %error, hint, "an older snapshot does not count towards retain");
         })
     }
 }

@@ -16,6 +16,9 @@ use crate::{
     secret_input::{Source, prompt},
 };
 
+/// How many times a prompt is repeated after a rejected share.
+const RETRIES: usize = 2;
+
 /// Fails if the snapshot at `path` is read from standard input.
 pub(super) fn check_stdin_is_free(path: &Path) -> Result<(), Failure> {
     if is_dash(path) || path == Path::new("/dev/stdin") {
@@ -47,9 +50,8 @@ impl ShareReader<'_> {
         let mut shares = Vec::new();
 
         if io::stdin().is_terminal() {
-            for number in 1..=needed {
-                let line = prompt(&format!("Key share {number} of {needed}"), console).await?;
-                shares.push(self.check(&line, &shares)?);
+            while shares.len() < usize::from(needed) {
+                shares.push(self.prompt_next(needed, &shares, console).await?);
             }
         } else {
             let input = Source::Stdin.read("the key share input", console).await?;
@@ -70,8 +72,33 @@ impl ShareReader<'_> {
         Ok(shares)
     }
 
+    /// Prompts for one share. A typo may be corrected if failing would discard other holders' shares.
+    async fn prompt_next(
+        &self,
+        needed: u8,
+        earlier: &[Share],
+        console: &mut Console,
+    ) -> Result<Share, Failure> {
+        let label = format!("Key share {} of {needed}", earlier.len() + 1);
+        let retries = if earlier.is_empty() { 0 } else { RETRIES };
+
+        for _ in 0..retries {
+            let line = prompt(&label, console).await;
+            match line.and_then(|line| self.check(&line, earlier)) {
+                Ok(share) => return Ok(share),
+                Err(failure) => console.error(failure.message().unwrap_or_default()),
+            }
+        }
+
+        self.check(&prompt(&label, console).await?, earlier)
+    }
+
     fn check(&self, line: &Secret, earlier: &[Share]) -> Result<Share, Failure> {
         let number = earlier.len() + 1;
+        if line.is_empty() {
+            return Err(self.rejected(&format!("key share {number} is empty")));
+        }
+
         let bytes = key_share::decode(line)
             .map_err(|_| self.rejected(&format!("key share {number} is neither hex nor base64")))?;
         let share = Share::new(bytes.to_vec());

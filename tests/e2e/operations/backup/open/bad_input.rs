@@ -30,13 +30,16 @@ fn failures_and_signals_leave_no_files() {
             OpenCommand::spawn(scenario, setup, &file, &[], &shares)?.expect_failure("TMPDIR")?;
         }
 
-        for audit_file in [file.clone(), scenario.dir().join("missing/log")] {
+        for audit_file in [file.clone(), cut, scenario.dir().join("missing/log")] {
             let flag = format!("-audit-file={}", audit_file.display());
             OpenCommand::spawn(scenario, "", &file, &[&flag], &shares)?.expect_failure("audit")?;
         }
 
+        // The second run appends to the audit log of the first.
+        let flag = format!("-audit-file={}", scenario.dir().join("open.log").display());
         for send_signal in [Process::interrupt, Process::hang_up] {
-            let mut open = OpenSnapshot::start(scenario, &file, &[], &shares)?;
+            let mut open = OpenSnapshot::start(scenario, &file, &[&flag], &shares)?;
+            open.http().await?.request("GET", "sys/mounts", "").await?.must_be(200)?;
             send_signal(&mut open.command.process);
             open.command.expect_exit(0, "")?;
         }

@@ -151,7 +151,7 @@ fn a_wrong_or_unreachable_seal_is_named() {
             let record = records.iter_mut().find(|record| record.key[1] == StoredRootKeys::ID);
             record.unwrap().value = StoredRootKeys::encode(&stored).to_vec().into();
         })?;
-        Drill::new(scenario, &file)?.fails(&[CONFIG], &[], r#"seal "transit" with key "k""#)
+        Drill::new(scenario, &file)?.fails(&[CONFIG], &[], r#"seal "transit" with key ID "k""#)
     });
 }
 

@@ -79,3 +79,32 @@ fn gcp_and_azure_snapshots_verify() {
         Ok(())
     });
 }
+
+#[test]
+#[ignore = "system: other programs"]
+fn a_typo_at_a_prompt_keeps_the_earlier_shares() {
+    // Types each line of the input after the next prompt, which ends with "(will be hidden): ".
+    let script = r#"
+        coproc script -qec "'$0' operator raft snapshot verify backup.snap" typescript
+        terminal=$!
+        while read -r line && read -r -t 60 -d ')' -u "${COPROC[0]}"; do
+          echo "$line" >&"${COPROC[1]}"
+        done
+        wait $terminal && cat typescript"#;
+
+    run(async |scenario| {
+        let cluster = single_node(scenario).await?;
+        let drill = Drill::new(scenario, &save(&cluster.client()?).await?)?;
+        let mut lines: Vec<String> = cluster.keys()?.quorum().iter().map(hex::encode).collect();
+        lines.insert(1, String::new());
+        lines.insert(2, "abcd".to_owned());
+
+        let output = drill.shell(script, &(lines.join("\n") + "\n"))?;
+        let printed = String::from_utf8_lossy(&output.stdout);
+
+        ensure!(output.status.success(), "{output:?}");
+        ensure!(printed.contains("key share 2 is empty"), "{printed}");
+        ensure!(!printed.contains(&lines[0]), "a share was echoed");
+        Ok(())
+    });
+}

@@ -1,7 +1,8 @@
 //! Reads a snapshot's keys and the operator's token, and hands them to the server crate.
 
 use std::{
-    io::{self, IsTerminal, Write},
+    fs::File,
+    io::{self, IsTerminal, Read, Write},
     thread,
 };
 
@@ -15,8 +16,9 @@ use super::{
     },
     OpenArgs,
 };
-use crate::{console::Console, failure::Failure, files, secret_input::Source};
+use crate::{console::Console, failure::Failure, secret_input::Source};
 
+const AUDIT_LOG_START: &[u8] = br#"{"time":""#;
 const TOKEN_LABEL: &str = "Token";
 const TOKEN_HINT: &str = "With -config, a snapshot opens with a quorum of its recovery keys, or with \
      -token=- and one of its tokens. The seal alone allows only `snapshot verify`.";
@@ -59,22 +61,25 @@ pub(crate) async fn run(args: &OpenArgs, console: &mut Console) -> Result<(), Fa
         .map_err(|error| Failure::local(format!("Error: {error}")))
 }
 
-/// Rejects an audit file that is one of the command's inputs, which its records would corrupt.
+/// Rejects an existing file that is not an audit log, such as a snapshot. Appending would corrupt it.
 fn check_audit_file(args: &OpenArgs) -> Result<(), Failure> {
-    let Some(Ok(audit_file)) = args.audit_file.as_deref().map(std::fs::metadata) else {
+    let Some(path) = args.audit_file.as_deref().filter(|path| path.is_file()) else {
         return Ok(());
     };
 
-    let paths = args.seal.config.iter().chain([&args.file]);
-    let stdin = files::duplicate(io::stdin()).and_then(|file| file.metadata());
-    let mut inputs = paths.map(std::fs::metadata).chain([stdin]).flatten();
+    let mut start = Vec::new();
+    File::open(path)
+        .and_then(|file| {
+            file.take(AUDIT_LOG_START.len() as u64)
+                .read_to_end(&mut start)
+        })
+        .map_err(|error| Failure::local(format!("Error reading -audit-file: {error}")))?;
 
-    if inputs
-        .any(|input| input.is_file() && files::identity(&input) == files::identity(&audit_file))
-    {
-        return Err(Failure::local(
-            "Error: -audit-file must not be the snapshot or another input file",
-        ));
+    if !AUDIT_LOG_START.starts_with(&start) {
+        return Err(Failure::local(format!(
+            "Error: {} exists and does not start like an audit log; pass a new file as -audit-file",
+            path.display()
+        )));
     }
 
     Ok(())

@@ -50,6 +50,11 @@ pub(super) async fn verify_records(
     };
     let file = SnapshotFile::read(&args.file).await?;
     let keys = file.unseal(&args.seal, quorum, context.console).await?;
+    if !keys.has_quorum() {
+        context
+            .console
+            .error("Decrypting with the seal. To check recovery keys too, add -quorum.");
+    }
 
     let state = (ContentCheck::default(), keys);
     let (check, keys) = file.fold("Decrypting records", state, check_frame).await?;
