@@ -8,6 +8,7 @@ use zeroize::Zeroizing;
 use crate::{
     error::{Error, SetupError},
     http::Http,
+    namespaces::ancestor_paths,
     source::Source,
     target::Target,
 };
@@ -46,11 +47,28 @@ impl Clusters {
 
         Ok(Self {
             pair,
-            source: Source::new(Http::new("The source", source), &source_status),
+            source: source_with_ancestors(source, namespace, &source_status)?,
             target,
             state_key,
         })
     }
+}
+
+fn source_with_ancestors(
+    transport: ApiTransport,
+    namespace: &str,
+    status: &SealStatus,
+) -> Result<Source, SetupError> {
+    let mut ancestors = Vec::new();
+    for path in ancestor_paths(namespace) {
+        let transport = transport.in_namespace(path).map_err(SetupError::Local)?;
+        let ancestor = Source::new(Http::new("The source", transport), status);
+        ancestors.push((path.to_owned(), ancestor));
+    }
+
+    let mut source = Source::new(Http::new("The source", transport), status);
+    source.ancestors = ancestors;
+    Ok(source)
 }
 
 async fn seal_status(name: &str, cluster: &ApiTransport) -> Result<SealStatus, SetupError> {

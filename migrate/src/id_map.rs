@@ -4,6 +4,18 @@ use std::collections::{BTreeSet, HashMap};
 
 /// The parts of templates that an identifier follows.
 const TEMPLATE_PREFIXES: [&str; 2] = ["identity.entity.aliases.", "identity.groups.ids."];
+/// The paths that an identifier follows.
+const ID_PATHS: [&str; 7] = [
+    "identity/entity/id/",
+    "identity/entity-alias/id/",
+    "identity/group/id/",
+    "identity/group-alias/id/",
+    "identity/mfa/method/",
+    "identity/mfa/method/totp/",
+    "sys/locked-users/",
+];
+/// Outside those paths, a shorter glob such as `db*` matches an ID only by chance.
+const GLOB_BYTES_MIN: usize = 6;
 
 /// The new value of each of the source's identifiers. `None` if its object is not in Tenure.
 #[derive(Default)]
@@ -33,27 +45,55 @@ impl IdMap {
         self.0.get(old).cloned().flatten()
     }
 
+    /// Returns a policy's paths and parameter values that match a part of an identifier with a glob.
+    /// Those cannot be translated.
+    pub fn partial_globs<'a>(&self, policy: &'a str) -> BTreeSet<&'a str> {
+        policy
+            .split('"')
+            .filter(|text| self.is_partial_glob(text))
+            .collect()
+    }
+
+    fn is_partial_glob(&self, text: &str) -> bool {
+        let (directory, glob) = text.split_at(text.rfind('/').map_or(0, |slash| slash + 1));
+        let literal = glob.trim_matches('*');
+        let may_name_id = match directory.trim_start_matches('/') {
+            "" => literal.len() >= GLOB_BYTES_MIN,
+            directory => ID_PATHS.contains(&directory) || directory == "identity/+/id/",
+        };
+
+        if !may_name_id || literal.is_empty() || literal == glob || self.contains(literal) {
+            return false;
+        }
+
+        // A copy's accessor has the same prefix, but its UUID is random.
+        self.0.iter().any(|(old, new)| {
+            let matches_copy = new.as_ref().is_none_or(|new| new.contains(literal));
+            old.contains(literal) && (uuid(old).is_some() || !matches_copy)
+        })
+    }
+
     /// Replaces the identifiers in a policy or template. One that is a segment of another engine's
     /// path stays, because secrets keep their paths.
     pub fn rewrite(&self, text: &str) -> Rewritten {
-        let is_separator =
-            |letter: char| !(letter.is_ascii_alphanumeric() || "-_".contains(letter));
-
         let mut out = Rewritten::default();
-        for part in text.split_inclusive(is_separator) {
-            let word = part.strip_suffix(is_separator).unwrap_or(part);
-            let is_reference = !out.text.ends_with('/')
-                || [
-                    "identity/entity/id/",
-                    "identity/entity-alias/id/",
-                    "identity/group/id/",
-                    "identity/group-alias/id/",
-                    "identity/mfa/method/",
-                    "identity/mfa/method/totp/",
-                    "sys/locked-users/",
-                ]
+        let mut rest = text;
+
+        while !rest.is_empty() {
+            let is_in_template = TEMPLATE_PREFIXES
                 .iter()
                 .any(|prefix| out.text.ends_with(prefix));
+
+            // A template ends an ID at the first dot, so one with a namespace never matches there.
+            let word = namespaced_id(rest)
+                .filter(|id| !is_in_template && self.contains(id))
+                .unwrap_or_else(|| rest.split(is_separator).next().unwrap_or(rest));
+            let separator = rest[word.len()..].chars().next();
+            let part;
+            (part, rest) = rest.split_at(word.len() + separator.map_or(0, char::len_utf8));
+
+            let is_reference = !out.text.ends_with('/')
+                || ID_PATHS.iter().any(|prefix| out.text.ends_with(prefix));
 
             match self.0.get(word).filter(|_| is_reference) {
                 Some(Some(new)) => out.text.push_str(&part.replacen(word, new, 1)),
@@ -62,10 +102,7 @@ impl IdMap {
                     out.text.push_str(part);
                 }
                 None => {
-                    if TEMPLATE_PREFIXES
-                        .iter()
-                        .any(|prefix| out.text.ends_with(prefix))
-                    {
+                    if is_in_template {
                         out.missing.push(word.to_owned());
                     }
                     out.text.push_str(part);
@@ -100,22 +137,39 @@ pub(crate) fn id_variables(text: &str) -> BTreeSet<&str> {
     variables.collect()
 }
 
-/// Returns the UUIDs in a string, wherever they start.
-pub(crate) fn uuids(text: &str) -> impl Iterator<Item = &str> {
-    const LENGTH: usize = 36;
-    let is_uuid = |candidate: &&str| {
-        candidate
-            .bytes()
-            .enumerate()
-            .all(|(index, byte)| match index {
-                8 | 13 | 18 | 23 => byte == b'-',
-                _ => byte.is_ascii_hexdigit(),
-            })
-    };
+/// Returns the possible IDs in a string, wherever they start. A UUID with a suffix is returned with it
+/// and then without it, because the suffix may be a namespace or a file extension.
+pub(crate) fn possible_ids(text: &str) -> impl Iterator<Item = &str> {
     text.match_indices('-')
-        .filter_map(|(index, _)| index.checked_sub(8))
-        .filter_map(|start| text.get(start..start + LENGTH))
-        .filter(is_uuid)
+        .filter_map(|(index, _)| text.get(index.checked_sub(8)?..))
+        .flat_map(|rest| [namespaced_id(rest), uuid(rest)])
+        .flatten()
+}
+
+/// Returns the UUID at the start of a string.
+fn uuid(text: &str) -> Option<&str> {
+    let candidate = text.get(..36)?;
+    let is_uuid = candidate
+        .bytes()
+        .enumerate()
+        .all(|(index, byte)| match index {
+            8 | 13 | 18 | 23 => byte == b'-',
+            _ => byte.is_ascii_hexdigit(),
+        });
+
+    is_uuid.then_some(candidate)
+}
+
+/// Returns the `UUID.NAMESPACE` at the start of a string, which is how OpenBao forms IDs in a namespace.
+fn namespaced_id(text: &str) -> Option<&str> {
+    let suffix = text.strip_prefix(uuid(text)?)?.strip_prefix('.')?;
+    let rest = suffix.trim_start_matches(|letter: char| letter.is_ascii_alphanumeric());
+
+    text.strip_suffix(rest)
+}
+
+fn is_separator(letter: char) -> bool {
+    !(letter.is_ascii_alphanumeric() || "-_".contains(letter))
 }
 
 #[cfg(test)]
@@ -150,7 +204,55 @@ mod tests {
     fn uuids_are_found_inside_a_segment() {
         let id = "c9d10594-ff14-c46e-577a-6695a38d628d";
         let path = format!("é-a/user-{id}_{id}.json/{}", &id[1..]);
-        assert_eq!(uuids(&path).collect::<Vec<_>>(), [id, id]);
+        let with_suffix = format!("{id}.json");
+        assert_eq!(
+            possible_ids(&path).collect::<Vec<_>>(),
+            [id, with_suffix.as_str(), id]
+        );
+    }
+
+    #[test]
+    fn globs_over_a_part_of_an_id_are_found() {
+        let mut ids = IdMap::default();
+        ids.insert("db010594-ff14-c46e-577a-6695a38d628d.Ab3xYz", Some("new"));
+        ids.insert("auth_jwt_12", Some("auth_jwt_34"));
+
+        for (text, expected) in [
+            ("identity/group/id/db*", true),
+            ("db010594-ff14-c46e-577a-6695a38d628d*", true),
+            ("*.Ab3xYz", true),
+            ("auth_jwt_1*", true),
+            ("auth_jwt_12*", false),
+            ("auth_jwt_*", false),
+            ("identity/group/id/*", false),
+            ("identity/group/name/db*", false),
+            ("db*", false),
+        ] {
+            assert_eq!(ids.is_partial_glob(text), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_id_is_replaced_with_its_namespace() {
+        let id = "c9d10594-ff14-c46e-577a-6695a38d628d.Ab3xYz";
+        let mut ids = IdMap::default();
+        ids.insert(id, Some("new"));
+
+        for (before, after) in [
+            ("identity/group/id/ID", "identity/group/id/new"),
+            (r#"["ID", "ID*"]"#, r#"["new", "new*"]"#),
+            ("identity/group/id/IDx", "identity/group/id/IDx"),
+            ("kv/ID/é", "kv/ID/é"),
+            (
+                "{{identity.groups.ids.ID.name}}",
+                "{{identity.groups.ids.ID.name}}",
+            ),
+        ] {
+            assert_eq!(
+                ids.rewrite(&before.replace("ID", id)).text,
+                after.replace("ID", id)
+            );
+        }
     }
 
     #[test]

@@ -17,6 +17,7 @@ use crate::{
     http::check_path,
     migration::Migration,
     mounts::Mount,
+    namespaces::report_foreign_memberships,
     record::Record,
     report::{Kind, Outcome},
     withdrawal::Withdrawal,
@@ -65,8 +66,13 @@ pub(crate) async fn copy(migration: &Migration, mounts: &[Mount]) -> Identities 
         .for_each("identity/entity", &entities, copy_entity)
         .await;
 
-    // A group is written with the IDs of its member groups, so those are copied first.
     let mut groups = read_all(migration, "group").await;
+    for (owner, objects) in [("entity", &entities), ("group", &groups)] {
+        for object in objects {
+            report_foreign_memberships(migration, &name_of(owner, object), object);
+        }
+    }
+
     let by_id = groups
         .iter()
         .map(|group| (text(group, "id").to_owned(), group.clone()));
@@ -77,6 +83,7 @@ pub(crate) async fn copy(migration: &Migration, mounts: &[Mount]) -> Identities 
         hierarchy: Directory::from_responses([], &groups),
     };
 
+    // A group is written with the IDs of its member groups, so those are copied first.
     while !groups.is_empty() {
         let waiting: HashSet<_> = groups
             .iter()

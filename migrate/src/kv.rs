@@ -13,7 +13,7 @@ use crate::{
     error::{Error, Result},
     fields::limit_versions,
     http::Data,
-    id_map::uuids,
+    id_map::possible_ids,
     kv_plan::{History, PLACEHOLDER, Plan, VERSIONS_MAX, Version},
     migration::Migration,
     mounts::Mount,
@@ -92,7 +92,7 @@ async fn read_version_limit(migration: &Migration, mount: &Mount) -> Result<u64>
 
 /// Reports a path that a policy template such as `{{identity.entity.id}}` no longer matches.
 pub(crate) fn report_ids_in_path(migration: &Migration, name: &str) {
-    for segment in uuids(name) {
+    for segment in possible_ids(name) {
         let Some(new) = migration.ids.borrow().get(segment) else {
             continue;
         };

@@ -89,6 +89,8 @@ pub(crate) async fn report_unsupported(migration: &Migration) {
         report_each(migration, directory, problem, remedy).await;
     }
 
+    report_inherited_quotas(migration).await;
+
     let devices = async {
         let devices = optional(
             migration,
@@ -118,6 +120,21 @@ pub(crate) async fn report_unsupported(migration: &Migration) {
         remedy,
     )
     .await;
+}
+
+/// Reports the quotas of the root namespace, if another one is copied.
+async fn report_inherited_quotas(migration: &Migration) {
+    let Some((_, root)) = migration.source.ancestors.first() else {
+        return;
+    };
+
+    let problem = "Quotas of the root namespace can apply to the copied one, but are not copied.";
+    for directory in ["sys/quotas/rate-limit/", "sys/quotas/lease-count/"] {
+        let list = async { optional(migration, directory, root.list(directory).await) };
+        for name in migration.step(directory, list).await.unwrap_or_default() {
+            migration.not_copied(&format!("{directory}{name}"), problem, QUOTAS.1);
+        }
+    }
 }
 
 /// Reports the headers that the source audits and Tenure does not.

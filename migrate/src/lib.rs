@@ -33,6 +33,7 @@ mod mfa;
 mod migration;
 mod migrator;
 mod mounts;
+mod namespaces;
 mod only;
 mod policies;
 mod record;

@@ -13,7 +13,7 @@ use crate::{
     mfa::LoginMfa,
     migration::{Migration, Options},
     mounts::{self, Mount},
-    only, policies, recovery,
+    namespaces, only, policies, recovery,
     report::Report,
     state::State,
     system_settings,
@@ -129,6 +129,7 @@ impl Migrator {
             only::copy(&migration).await;
         } else if let Some(mounts) = copy_all(&migration).await {
             leftovers::report_unsupported(&migration).await;
+            namespaces::report_inherited_mfa(&migration).await;
             system_settings::report(&migration).await;
             leftovers::handle_deleted(&migration, &mounts).await;
             access::compare(&migration, &mounts).await;

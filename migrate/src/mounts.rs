@@ -357,6 +357,11 @@ fn flatten_settings(entry: &mut Fields) {
     if text(entry, "listing_visibility") == "hidden" {
         entry.insert("listing_visibility".into(), Value::Null);
     }
+
+    // The token mount of a namespace reports this alias.
+    if text(entry, "token_type") == "default" {
+        entry.insert("token_type".into(), "default-service".into());
+    }
 }
 
 /// Converts flattened settings to the body of a tune request.

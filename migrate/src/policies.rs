@@ -18,7 +18,7 @@ use crate::{
     migration::Migration,
     mounts::Mount,
     record::Record,
-    report::{Kind, Outcome},
+    report::{Kind, Level, Outcome},
 };
 
 /// The directory of ACL policies.
@@ -163,6 +163,18 @@ async fn copy_acl(
                  grant or deny the same paths."
             ),
             "Move the secrets to paths with the new IDs, or use a name in the template.",
+        );
+    }
+    for glob in migration
+        .ids
+        .borrow()
+        .partial_globs(text(&source, "policy"))
+    {
+        migration.note(
+            Level::DifferentAccess,
+            path,
+            &format!("Its glob {glob} matches a part of an ID, so it grants or denies other objects in Tenure."),
+            "Use whole IDs in the source's policy, and run the migration again.",
         );
     }
     for id in &rewritten.missing {

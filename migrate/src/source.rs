@@ -24,6 +24,8 @@ pub(crate) struct Source {
     pub is_snapshot: bool,
     /// Its major and minor version, if it reports them.
     pub version: Option<(u32, u32)>,
+    /// The namespaces above the one that is copied, with their paths.
+    pub ancestors: Vec<(String, Self)>,
 }
 
 impl Source {
@@ -34,6 +36,7 @@ impl Source {
             is_tenure: status.tenure_version.is_some(),
             is_snapshot: status.snapshot_time.is_some(),
             version: numbers.next().flatten().zip(numbers.next().flatten()),
+            ancestors: Vec::new(),
         }
     }
 

@@ -21,7 +21,7 @@ use self::{
 };
 use crate::{
     error::Result,
-    id_map::uuids,
+    id_map::possible_ids,
     identity::owner_path,
     mfa::method_ids,
     migration::Migration,
@@ -39,7 +39,7 @@ pub(crate) async fn compare(migration: &Migration, mounts: &[Mount]) {
     let mut ids = IdPairs::default();
     let mut has_changes = false;
     migration.visit_seen(|name, kind, outcome| match kind {
-        Kind::Secrets | Kind::Keys => ids.in_use.extend(uuids(name).map(str::to_owned)),
+        Kind::Secrets | Kind::Keys => ids.in_use.extend(possible_ids(name).map(str::to_owned)),
         _ => has_changes |= outcome.is_some_and(Outcome::is_write),
     });
 
@@ -156,6 +156,16 @@ impl<'a> Comparison<'a> {
         {
             if let Some(method) = source.method_of(alias)
                 && let Some((_, copy)) = self.find_login(method, alias)
+            {
+                self.ids.insert(&alias.details.id, &copy.details.id);
+            }
+        }
+
+        for group in source.directory.group_profiles() {
+            if let Some(alias) = group.aliases.first()
+                && let Some(group) = self.ids.target_id(&group.id)
+                && let Some(accessor) = self.ids.target_id(&alias.accessor)
+                && let Some(copy) = target.directory.group_alias(group, accessor)
             {
                 self.ids.insert(&alias.details.id, &copy.details.id);
             }

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::id_map::uuids;
+use crate::id_map::possible_ids;
 
 /// The IDs and accessors of the objects that both servers have.
 #[derive(Default)]
@@ -26,7 +26,7 @@ impl IdPairs {
 
     /// Returns the path in Tenure that corresponds to a path on the source.
     pub fn target_path(&self, path: &str) -> String {
-        if !names_identity(path) && uuids(path).any(|id| self.in_use.contains(id)) {
+        if !names_identity(path) && possible_ids(path).any(|id| self.in_use.contains(id)) {
             path.to_owned()
         } else {
             replace(path, &self.to_target)
@@ -48,7 +48,7 @@ fn replace(path: &str, ids: &HashMap<String, String>) -> String {
     let accessors = path
         .split('/')
         .filter(|segment| segment.starts_with("auth_"));
-    uuids(path)
+    possible_ids(path)
         .chain(accessors)
         .filter_map(|id| ids.get_key_value(id))
         .fold(path.to_owned(), |path, (old, new)| path.replace(old, new))

@@ -26,6 +26,7 @@ use crate::{
     mounts::Mount,
     report::Level,
     server::Server,
+    source::Source,
 };
 
 pub(crate) const ENFORCEMENTS: &str = "identity/mfa/login-enforcement/";
@@ -292,15 +293,18 @@ impl<'a> LoginMfa<'a> {
     }
 }
 
-async fn read_enforcements(migration: &Migration) -> Result<Vec<EnforcementPair>> {
-    let names = match migration.source.list(ENFORCEMENTS).await {
+/// Returns the names of a source's login enforcements.
+pub(crate) async fn list_enforcements(source: &Source) -> Result<Vec<String>> {
+    match source.list(ENFORCEMENTS).await {
         // The source has no MFA API.
-        Err(error) if matches!(error.status, Some(405 | 501)) => Vec::new(),
-        names => names?,
-    };
+        Err(error) if matches!(error.status, Some(405 | 501)) => Ok(Vec::new()),
+        names => names,
+    }
+}
 
+async fn read_enforcements(migration: &Migration) -> Result<Vec<EnforcementPair>> {
     let mut enforcements = Vec::new();
-    for name in names {
+    for name in list_enforcements(&migration.source).await? {
         let path = format!("{ENFORCEMENTS}{name}");
         let fields = migration.source.fields(&path).await?;
 

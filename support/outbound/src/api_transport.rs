@@ -19,6 +19,7 @@ const RESPONSE_BYTES_MAX: usize = 512 << 20;
 
 /// A header's name and value.
 type Header = (String, Zeroizing<String>);
+const NAMESPACE_HEADER: &str = "X-Vault-Namespace";
 
 /// The fields of `sys/seal-status` that identify a cluster.
 #[derive(Deserialize)]
@@ -77,7 +78,25 @@ impl ApiTransport {
     /// # Errors
     /// The namespace is not a valid header value.
     pub fn add_namespace(&mut self, namespace: &str) -> Result<(), String> {
-        self.add_credential("namespace", "X-Vault-Namespace", namespace)
+        self.add_credential("namespace", NAMESPACE_HEADER, namespace)
+    }
+
+    /// Returns a transport with the same nodes and token, for another namespace.
+    ///
+    /// # Errors
+    /// The namespace is not a valid header value.
+    pub fn in_namespace(&self, namespace: &str) -> Result<Self, String> {
+        let mut transport = Self {
+            nodes: self.nodes.clone(),
+            current: AtomicUsize::new(self.current.load(Ordering::Relaxed)),
+            credentials: self.credentials.clone(),
+        };
+
+        transport
+            .credentials
+            .retain(|(name, _)| !name.eq_ignore_ascii_case(NAMESPACE_HEADER));
+        transport.add_namespace(namespace)?;
+        Ok(transport)
     }
 
     fn add_credential(&mut self, label: &str, name: &str, value: &str) -> Result<(), String> {
