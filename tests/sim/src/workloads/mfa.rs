@@ -4,12 +4,17 @@
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tenure_proto::v1;
+use tokio::sync::Mutex;
 
 use super::{Load, Workload};
 use crate::world::{random, world};
 
 const METHOD: &str = "app";
 const ATTEMPTS: usize = 2;
+
+/// A liveness run changes one enforcement at a time. Each change needs its own commit, which takes a
+/// second on slow disks. A login waits for the earlier changes, and is allowed five seconds.
+static ENFORCEMENT_CHANGE: Mutex<()> = Mutex::const_new(());
 
 pub async fn start(load: &'static Load) {
     let mount = v1::MountRequest {
@@ -100,6 +105,10 @@ async fn create_user(load: &Load, user: &str, method_id: Value) -> Option<String
         .result
         .ok()?;
 
+    let _turn = match world().plan.liveness {
+        Some(_) => Some(ENFORCEMENT_CHANGE.lock().await),
+        None => None,
+    };
     let enforcement = json!({ "mfa_method_ids": method_id, "identity_entity_ids": entity });
     write(
         load,
