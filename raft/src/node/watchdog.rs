@@ -16,7 +16,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Core, Node, background::TICK};
+use super::{Core, Node, TransferLeadershipError, background::TICK};
 use crate::{options::Timing, types::LeaderId};
 
 /// A follower counts as still receiving log data for this long after it has reported new bytes.
@@ -200,12 +200,7 @@ impl Node {
                 continue;
             };
             if self.is_disk_stalled() {
-                // Transfer only if there is a successor. Without one, stepping down would not help:
-                // an election would need this node's vote, which needs an fsync.
-                if !self.transfer_candidates(core, None).is_empty() {
-                    tracing::warn!("transferring leadership: an fsync of the log is overdue");
-                    let _ = self.transfer_leadership(None).await;
-                }
+                self.hand_over_stalled_leadership(core, leadership).await;
             } else if self.watchdog().are_requests_stalled() {
                 self.resign(core, leadership, "all threads for requests are blocked")
                     .await;
@@ -216,6 +211,42 @@ impl Node {
                     .await;
             }
         }
+    }
+
+    /// Transfers leadership because the disk is stalled. If no candidate catches up, steps down, unless
+    /// an election would need this node's vote, which needs an fsync.
+    async fn hand_over_stalled_leadership(&self, core: &Core, leadership: LeaderId) {
+        if self.transfer_candidates(core, None).is_empty() {
+            return;
+        }
+
+        tracing::warn!("transferring leadership: an fsync of the log is overdue");
+        let result = self.transfer_leadership(None).await;
+
+        // No candidate can catch up if it needs entries that are only on the stalled disk.
+        if result == Err(TransferLeadershipError::NoTarget)
+            && self.is_disk_stalled()
+            && self.can_others_elect(core)
+        {
+            self.resign(
+                core,
+                leadership,
+                "the disk is stalled, and no voter catches up",
+            )
+            .await;
+        }
+    }
+
+    /// Returns whether the other voters that respond and have working disks are a quorum.
+    fn can_others_elect(&self, core: &Core) -> bool {
+        let voters = core.voters();
+        let healthy = voters
+            .iter()
+            .filter(|id| **id != core.identity.node_id)
+            .filter_map(|id| self.recent_sample(core, *id))
+            .filter(|sample| !sample.disk_stalled);
+
+        healthy.count() > voters.len() / 2
     }
 
     fn leader_applied_index(&self, core: &Core) -> Option<u64> {
