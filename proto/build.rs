@@ -35,6 +35,7 @@ const ZEROIZED_MESSAGES: &[&str] = &[
     ".tenure.state.v1.Dedupe",
     ".tenure.state.v1.Lease",
     ".tenure.state.v1.BatchOwner",
+    ".tenure.state.v1.NamespaceRef",
     ".tenure.state.v1.LeasedCredential",
     ".tenure.state.v1.Credential",
     ".tenure.state.v1.Secret",

@@ -14,13 +14,13 @@ use tenure_core::{
     policy::{Operation, policy_key},
     random::Random,
     request_error::RequestError,
-    state::{Credentials, Policies, PolicyRecord, RoleTokenType, Row, Table, Txn, View, range_of},
-    testing::{MemoryStore, TestRandom},
+    state::{Credentials, Policies, PolicyRecord, RoleTokenType, Row, Table, Txn, View},
+    testing::{MemoryStore, TestRandom, create_namespace},
     token::{
         self, CallerToken, Context, CreatedToken, Plan, Renew, RenewedToken, Revocations,
         TokenError, TtlConfig, authorize, authorize_with, identify,
     },
-    types::{Path, PolicyName, PolicySet, TokenId, Ttl, TtlRequest, UnixMillis},
+    types::{Namespace, Path, PolicyName, PolicySet, TokenId, Ttl, TtlRequest, UnixMillis},
 };
 
 use crate::{
@@ -121,6 +121,8 @@ pub fn plan_with(
 pub struct TestCluster {
     pub store: MemoryStore,
     pub barrier: Barrier,
+    /// The namespace of requests.
+    pub namespace: Namespace,
     pub revocations: Revocations,
     pub ttl: TtlConfig,
     pub cache: Cache,
@@ -168,6 +170,7 @@ impl TestCluster {
         let mut cluster = Self {
             store: MemoryStore::default(),
             barrier: Barrier::new(&keyring).unwrap(),
+            namespace: Namespace::ROOT,
             revocations: Revocations::default(),
             ttl: TtlConfig::default(),
             cache: Cache::default(),
@@ -204,7 +207,7 @@ impl TestCluster {
         &mut self,
         operation: impl FnOnce(Context<'_>, &mut dyn Random) -> Result<Plan<T>, E>,
     ) -> Result<T, E> {
-        let view = View::new(&self.store, &self.barrier);
+        let view = View::new(&self.store, &self.barrier, self.namespace.clone());
         let context = Context {
             view: &view,
             revocations: &self.revocations,
@@ -227,13 +230,25 @@ impl TestCluster {
         Ok(response)
     }
 
+    /// Creates a child of the current namespace, without entering it.
+    pub fn create_namespace(&mut self, name: &str) -> Namespace {
+        create_namespace(
+            &mut self.store,
+            &self.barrier,
+            &self.namespace,
+            name,
+            &mut self.random,
+        )
+    }
+
     pub fn write_policy(&mut self, name: &str, text: &str) {
         let name = PolicyName::parse(name).unwrap();
         let key = policy_key(&self.barrier, &name);
         let text = text.to_owned();
         let mut txn = Txn::default();
         let record = PolicyRecord::new(name, text);
-        txn.insert::<Policies>(&self.barrier, &key, &record, &mut self.random)
+        let view = View::new(&self.store, &self.barrier, self.namespace.clone());
+        txn.insert_in::<Policies>(&view, &key, &record, &mut self.random)
             .unwrap();
         self.store.commit(txn.into_ops());
     }
@@ -593,8 +608,8 @@ impl TestCluster {
     }
 
     pub fn rows<T: Table>(&self) -> Vec<Row<T>> {
-        let view = View::new(&self.store, &self.barrier);
-        view.scan::<T>(range_of::<T>(&[]), 100_000).unwrap()
+        let view = View::new(&self.store, &self.barrier, self.namespace.clone());
+        view.scan::<T>(view.range_of::<T>(&[]), 100_000).unwrap()
     }
 
     pub fn advance_seconds(&mut self, seconds: u64) {

@@ -16,7 +16,7 @@ use tenure_core::{
     policy::Operation,
     random::Random,
     request_error::RequestError,
-    state::{MountRecord, Mounts, Txn},
+    state::{MountRecord, Mounts, Txn, View},
     token::{Context, Plan, allowed, authorize, authorize_with, identify},
     types::{Path, TokenId},
 };
@@ -463,8 +463,12 @@ fn mount_of_unknown_type_is_not_found() {
     let unknown = |record: &mut MountRecord| record.backend = "newer".to_owned();
     row.value.iter_mut().for_each(unknown);
     let mut txn = Txn::default();
-    txn.update::<Mounts>(&cluster.barrier, &row, &mut cluster.random)
-        .unwrap();
+    txn.update_in::<Mounts>(
+        &View::root(&cluster.store, &cluster.barrier),
+        &row,
+        &mut cluster.random,
+    )
+    .unwrap();
     cluster.store.commit(txn.into_ops());
     assert_eq!(
         reason(cluster.read(&format!("{mount_path}/a"))),

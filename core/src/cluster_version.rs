@@ -108,12 +108,12 @@ mod tests {
         let keyring = Keyring::generate(UnixMillis::new(0), &mut TestRandom::new(1));
         let barrier = Barrier::new(&keyring).unwrap();
         let mut store = MemoryStore::default();
-        let view = View::new(&store, &barrier);
+        let view = View::root(&store, &barrier);
         assert_eq!(current(&view), ClusterVersion::CURRENT);
         assert_eq!(require(&view, ClusterVersion::V2, "a feature"), Ok(()));
 
         store.set_cluster_version(ClusterVersion::V1);
-        let view = View::new(&store, &barrier);
+        let view = View::root(&store, &barrier);
         assert!(is_at_least(&view, ClusterVersion::V1));
         assert!(!is_at_least(&view, ClusterVersion::V2));
         let error = require(&view, ClusterVersion::V2, "a feature").unwrap_err();

@@ -231,6 +231,7 @@ mod tests {
     use crate::{
         barrier::{Barrier, Keyring},
         testing::{MemoryStore, TestRandom},
+        types::Namespace,
     };
 
     const NOW: UnixMillis = UnixMillis::new(1_000);
@@ -260,7 +261,7 @@ mod tests {
             body: &[u8],
             now: UnixMillis,
         ) -> Result<Option<Vec<u8>>, DedupeError> {
-            let view = View::new(&self.store, &self.barrier);
+            let view = View::root(&self.store, &self.barrier);
             let caller = TokenHash::from_slice(&[caller; 32]).unwrap();
             let key = RequestKey::new(&view, &caller, id, "Create", body)?;
             Ok(key
@@ -269,7 +270,7 @@ mod tests {
         }
 
         fn record(&mut self, caller: u8, id: &str, body: &[u8], response: &[u8]) {
-            let view = View::new(&self.store, &self.barrier);
+            let view = View::root(&self.store, &self.barrier);
             let caller = TokenHash::from_slice(&[caller; 32]).unwrap();
             let key = RequestKey::new(&view, &caller, id, "Create", body).unwrap();
             let mut txn = Txn::default();
@@ -283,7 +284,7 @@ mod tests {
         }
 
         fn begin(&mut self, until: UnixMillis) -> PendingRequest {
-            let view = View::new(&self.store, &self.barrier);
+            let view = View::root(&self.store, &self.barrier);
             let caller = TokenHash::from_slice(&[1; 32]).unwrap();
             let key = RequestKey::new(&view, &caller, "id", "Create", b"body").unwrap();
             let response = SavedResponse {
@@ -294,7 +295,9 @@ mod tests {
             let mut txn = Txn::default();
             let attempt = IssueAttempt {
                 term: TERM,
-                lease: self.barrier.name_chain("db/creds/app/1".split('/')),
+                lease: self
+                    .barrier
+                    .name_chain(&Namespace::ROOT, "db/creds/app/1".split('/')),
                 username: "v-app-1".into(),
             };
             request
@@ -306,7 +309,7 @@ mod tests {
 
         fn abandon(&mut self, request: &PendingRequest) {
             let mut txn = Txn::default();
-            let view = View::new(&self.store, &self.barrier);
+            let view = View::root(&self.store, &self.barrier);
             request.abandon(&view, &mut txn).unwrap();
             self.store.commit(txn.into_ops());
         }
@@ -364,7 +367,7 @@ mod tests {
     #[test]
     fn attempt_is_interrupted_once_the_term_changes() {
         let interrupted = |fixture: &Fixture, request: &PendingRequest, term| {
-            let view = View::new(&fixture.store, &fixture.barrier);
+            let view = View::root(&fixture.store, &fixture.barrier);
             let attempt = request.key.interrupted_attempt(&view, term).unwrap();
             attempt.map(|attempt| attempt.username)
         };

@@ -23,6 +23,7 @@ pub mod identity;
 pub mod lease;
 pub mod mount;
 pub mod names;
+pub mod namespace;
 pub mod outbound;
 pub mod policy;
 pub mod quota;

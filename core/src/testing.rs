@@ -6,10 +6,15 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::{
+    barrier::Barrier,
     cluster_version::ClusterVersion,
+    namespace::name_key,
     random::Random,
-    state::{AccessRevisions, Op, Store, StoreError, StoredRecord},
-    types::UnixMillis,
+    state::{
+        AccessRevisions, NamespaceNames, NamespaceRecord, Namespaces, Op, Store, StoreError,
+        StoredRecord, Txn, View,
+    },
+    types::{Meta, Namespace, UnixMillis},
 };
 
 /// A deterministic random source (SplitMix64). It is not secure; use it only in tests.
@@ -196,4 +201,38 @@ impl Store for MemoryStore {
         let version = self.cluster_version.unwrap_or(ClusterVersion::CURRENT);
         version.get()
     }
+}
+
+/// Stores a child of `parent`, without the checks of a request.
+///
+/// # Panics
+/// Panics if the child is too deep.
+#[expect(clippy::expect_used, reason = "only tests call this")]
+pub fn create_namespace(
+    store: &mut MemoryStore,
+    barrier: &Barrier,
+    parent: &Namespace,
+    name: &str,
+    random: &mut dyn Random,
+) -> Namespace {
+    let namespace = parent
+        .new_child(name, random)
+        .expect("a valid name and depth");
+    let record = NamespaceRecord {
+        namespace: namespace.clone(),
+        custom_metadata: Meta::default(),
+        created: UnixMillis::new(0),
+        closing: false,
+    };
+
+    let view = View::new(store, barrier, parent.clone());
+    let mut txn = Txn::default();
+    txn.insert::<Namespaces>(barrier, &namespace.id(), &record, random)
+        .and_then(|()| {
+            txn.insert_in::<NamespaceNames>(&view, &name_key(&view, name), &namespace, random)
+        })
+        .expect("a usable barrier");
+
+    store.commit(txn.into_ops());
+    namespace
 }

@@ -53,7 +53,7 @@ async fn run_all(state: &State, credentials: &CredentialManager) -> Result<(), E
     let mounts = {
         let pinned = state.pin_local(Instant::now() + STEP_TIMEOUT).await?;
         let keys = state.keys.get().ok_or_else(Error::sealed)?;
-        let view = View::new(&pinned.state, &keys.barrier);
+        let view = View::root(&pinned.state, &keys.barrier);
         let bounds = state.ttl.load_full();
         periodic_mounts(pinned.context(&view, &keys, &bounds, &(), None))?
     };

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use tenure_core::{
-    state::{ExpirationHolds, RestoreMarks, Table, key_of},
+    state::{ExpirationHolds, RestoreMarks, SharedTable, key_of},
     types::UnixMillis,
 };
 pub use tenure_raft::recover::{RecoverError, SurvivingNode};
@@ -37,7 +37,7 @@ pub fn holds_expiration(survivor: &SurvivingNode, is_requested: bool) -> bool {
 }
 
 /// Writes the only row of an unencrypted table.
-fn put<T: Table<Key = ()>>(value: &T::Value) -> Op {
+fn put<T: SharedTable<Key = ()>>(value: &T::Value) -> Op {
     Op::Put {
         key: key_of::<T>(&()),
         value: Bytes::copy_from_slice(&T::encode(value)),

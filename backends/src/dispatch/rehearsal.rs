@@ -127,7 +127,7 @@ impl Rehearsal {
         let body = Body::read(body.as_bytes())?;
         body.check(endpoint.fields)?;
 
-        let view = View::new(store, &self.barrier);
+        let view = View::root(store, &self.barrier);
         let context = Context {
             view: &view,
             revocations: &Revocations::default(),

@@ -385,7 +385,7 @@ impl<'a> Request<'a> {
         self.txn.append(plan.txn);
         let lease = &plan.response.info.id;
         self.follow_up(FollowUp::Issue(Box::new(PendingCredential {
-            lease: self.context.view.barrier().name_chain(lease.segments()),
+            lease: self.context.view.name_chain(lease.segments()),
             started_at: self.context.now,
             revision: self.context.view.revision(),
             create: create(&plan.response.info).into(),

@@ -6,7 +6,7 @@ use crate::{
     lease,
     random::Random,
     state::{
-        Dedupes, Due, DueKind, EventKind, Leases, Op, Table, TimeIndex, Tokens, Txn,
+        Dedupes, Due, DueKind, EventKind, Leases, Op, SharedTable, Table, TimeIndex, Tokens, Txn,
         strip_table_prefix,
     },
     token::{self, Context, TokenError},
@@ -86,7 +86,7 @@ impl CreatedRecords {
 }
 
 /// Decodes a storage key if it belongs to table `T`.
-fn decode_table_key<T: Table>(key: &[u8]) -> Option<T::Key> {
+fn decode_table_key<T: SharedTable>(key: &[u8]) -> Option<T::Key> {
     T::read_key(strip_table_prefix::<T>(key)?)
 }
 

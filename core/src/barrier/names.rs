@@ -6,7 +6,7 @@ use std::fmt;
 use aws_lc_rs::hmac;
 use bytes::Bytes;
 
-use crate::types::{Accessor, MountId, Secret, TokenId};
+use crate::types::{Accessor, MountId, Namespace, Secret, TokenId};
 
 /// Domain separation: each use of a key prefixes its input with a different byte.
 #[derive(Clone, Copy)]
@@ -120,7 +120,8 @@ hash_type!(
 );
 
 /// The stored form of a path: the concatenated hashes of its segments, each chained to the previous
-/// hash. If one path is a prefix of another, so is its chain.
+/// hash. If one path is a prefix of another, so is its chain. A chain starts with the
+/// [IDs](Namespace::chain) of its namespace.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NameChain(Bytes);
 
@@ -131,9 +132,13 @@ impl NameChain {
         whole.then(|| Self(Bytes::copy_from_slice(bytes)))
     }
 
-    pub(super) fn hash<'a>(key: &HashKey, names: impl Iterator<Item = &'a str>) -> Self {
-        let mut chain = Vec::new();
-        let mut parent = NameHash::ROOT;
+    pub(super) fn hash<'a>(
+        key: &HashKey,
+        namespace: &Namespace,
+        names: impl Iterator<Item = &'a str>,
+    ) -> Self {
+        let mut chain = namespace.ids().to_vec();
+        let mut parent = NameHash::for_namespace(namespace);
         for name in names {
             parent = key.name(&parent, name);
             chain.extend_from_slice(parent.as_bytes());
@@ -202,6 +207,11 @@ impl NameHash {
     /// The parent of top-level names.
     pub const ROOT: Self = Self([0; 16]);
 
+    /// Returns the parent of a namespace's top-level names. It is [`Self::ROOT`] for the root.
+    pub fn for_namespace(namespace: &Namespace) -> Self {
+        Self(*namespace.id().as_bytes())
+    }
+
     /// Returns the parent of a mount's top-level names. It is unique to the mount.
     pub fn for_mount(mount: &MountId) -> Self {
         Self(*mount.as_bytes())
@@ -235,7 +245,7 @@ mod tests {
     #[test]
     fn chains_follow_whole_segments() {
         let key = HashKey::new(&Secret::new([9; 32]));
-        let chain = |path: &str| NameChain::hash(&key, path.split('/'));
+        let chain = |path: &str| NameChain::hash(&key, &Namespace::ROOT, path.split('/'));
         let long = chain("a/b/c");
         assert!(long.starts_with(&chain("a/b")) && long.starts_with(&NameChain::default()));
         for other in ["a/b/cc", "b", "b/a", "a/b/c/d", "a/bb"] {

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     random::{Random, array},
-    types::{Accessor, TokenId, limits::SEALED_VALUE_BYTES_MAX},
+    types::{Accessor, Namespace, TokenId, limits::SEALED_VALUE_BYTES_MAX},
 };
 
 /// The version of the ciphertext layout.
@@ -173,9 +173,13 @@ impl Barrier {
         self.names.name(parent, segment)
     }
 
-    /// Returns the hash chain of a path's segments.
-    pub fn name_chain<'n>(&self, names: impl Iterator<Item = &'n str>) -> NameChain {
-        NameChain::hash(&self.names, names)
+    /// Returns the hash chain of the segments of a path in `namespace`.
+    pub fn name_chain<'n>(
+        &self,
+        namespace: &Namespace,
+        names: impl Iterator<Item = &'n str>,
+    ) -> NameChain {
+        NameChain::hash(&self.names, namespace, names)
     }
 
     /// Returns the hash of a token ID.

@@ -3,11 +3,14 @@
 use std::{hash::Hash, sync::Arc};
 
 use super::{CacheUsage, HeapSize, SizedLru};
-use crate::state::{Dependencies, ReadError, View};
+use crate::{
+    state::{Dependencies, ReadError, View},
+    types::NamespaceId,
+};
 
 /// Caches each value with the rows that were read to compute it. A hit returns the same value, and
-/// adds the same keys to the read set, as computing it again would.
-pub(crate) struct DerivedCache<K, V>(SizedLru<K, (V, Arc<Dependencies>)>);
+/// adds the same keys to the read set, as computing it again would. Each namespace has its own keys.
+pub(crate) struct DerivedCache<K, V>(SizedLru<(NamespaceId, K), (V, Arc<Dependencies>)>);
 
 impl<K: Clone + Hash + Eq + HeapSize, V: Clone + HeapSize> DerivedCache<K, V> {
     /// Creates an empty cache whose entries use at most `bytes_max`.
@@ -20,11 +23,12 @@ impl<K: Clone + Hash + Eq + HeapSize, V: Clone + HeapSize> DerivedCache<K, V> {
     pub fn get(
         &self,
         view: &View<'_>,
-        key: &K,
+        key: K,
         is_usable: impl FnOnce(&V) -> bool,
         compute: impl FnOnce() -> Result<V, ReadError>,
     ) -> Result<V, ReadError> {
-        if let Some((value, dependencies)) = self.0.get(key)
+        let key = (view.namespace().id(), key);
+        if let Some((value, dependencies)) = self.0.get(&key)
             && is_usable(&value)
             && view.depend_if_unchanged(dependencies)?
         {
@@ -36,8 +40,8 @@ impl<K: Clone + Hash + Eq + HeapSize, V: Clone + HeapSize> DerivedCache<K, V> {
 
         if let Some(dependencies) = view.dependencies_since(mark)? {
             let entry = (value.clone(), Arc::new(dependencies));
-            let bytes = key.heap_bytes() + entry.heap_bytes();
-            self.0.insert(key.clone(), entry, bytes);
+            let bytes = key.1.heap_bytes() + entry.heap_bytes();
+            self.0.insert(key, entry, bytes);
         }
 
         Ok(value)

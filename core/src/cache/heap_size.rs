@@ -6,7 +6,10 @@ use std::{
 };
 
 use crate::{
-    state::{AliasOrigin, AliasRecord, EntityRecord, FormerAlias, GroupRecord, TokenRecord},
+    state::{
+        AliasOrigin, AliasRecord, EntityRecord, FormerAlias, GroupRecord, NamespaceRecord,
+        TokenRecord,
+    },
     types::{AsWritten, EntityId, Meta, PolicyName, PolicySet},
 };
 
@@ -156,6 +159,14 @@ impl HeapSize for GroupRecord {
             + self.metadata.heap_bytes()
             + self.policies.heap_bytes()
             + self.alias.heap_bytes()
+    }
+}
+
+impl HeapSize for NamespaceRecord {
+    fn heap_bytes(&self) -> usize {
+        allocation_bytes(self.namespace.path().len())
+            + allocation_bytes(self.namespace.ids().len())
+            + self.custom_metadata.heap_bytes()
     }
 }
 

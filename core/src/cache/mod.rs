@@ -26,13 +26,15 @@ use sized_lru::SizedLru;
 use crate::{
     identity::ResolvedEntity,
     policy::AclCache,
-    state::{AuditedHeaders, Entities, Groups, LeaseQuotas, MfaEnforcements, Mounts},
+    state::{
+        AuditedHeaders, Entities, Groups, LeaseQuotas, MfaEnforcements, Mounts, NamespaceRecord,
+    },
     token::CapitalizedNames,
     types::{
         EntityId,
         limits::{
             ENTITY_CACHE_BYTES_MAX, GROUP_CACHE_BYTES_MAX, MEMBERSHIP_CACHE_BYTES_MAX,
-            SPELLING_CACHE_BYTES_MAX,
+            NAMESPACE_CACHE_BYTES_MAX, SPELLING_CACHE_BYTES_MAX,
         },
     },
 };
@@ -46,7 +48,9 @@ pub struct Cache {
     pub acls: AclCache,
     /// Tokens that were used recently.
     pub(crate) tokens: TokenCache,
-    /// The mount table.
+    /// Each namespace's children by name, and names that are not children.
+    pub(crate) namespaces: DerivedCache<String, Option<Arc<NamespaceRecord>>>,
+    /// The mount tables.
     pub mounts: SingletonCache<Mounts>,
     /// Entities that were read recently.
     pub(crate) entities: RowCache<Entities>,
@@ -87,6 +91,7 @@ impl Default for Cache {
         Self {
             acls: AclCache::default(),
             tokens: TokenCache::default(),
+            namespaces: DerivedCache::new(NAMESPACE_CACHE_BYTES_MAX),
             mounts: SingletonCache::default(),
             entities: RowCache::new(ENTITY_CACHE_BYTES_MAX),
             groups: RowCache::new(GROUP_CACHE_BYTES_MAX),

@@ -8,8 +8,11 @@ use bytes::Bytes;
 use super::{CacheUsage, HeapSize, SizedLru, allocation_bytes};
 use crate::{
     barrier::{NameChain, TokenHash},
-    state::{ReadError, Table, TokenRecord, Tokens, View},
-    types::limits::TOKEN_CACHE_BYTES_MAX,
+    state::{ReadError, Table, TokenRecord, Tokens, View, owner},
+    types::{
+        NamespaceId,
+        limits::{SINGLETON_CACHE_BYTES_MAX, TOKEN_CACHE_BYTES_MAX},
+    },
 };
 
 /// A decoded row with its modification revision.
@@ -41,7 +44,7 @@ fn current_row<T: Table>(
 }
 
 /// A bounded cache of one table's decoded rows.
-pub(crate) struct RowCache<T: Table>(SizedLru<T::Key, CachedRow<T>>);
+pub(crate) struct RowCache<T: Table>(SizedLru<(NamespaceId, T::Key), CachedRow<T>>);
 
 impl<T: Table<Key: Hash + Eq, Value: HeapSize>> RowCache<T> {
     pub fn new(bytes_max: usize) -> Self {
@@ -50,9 +53,10 @@ impl<T: Table<Key: Hash + Eq, Value: HeapSize>> RowCache<T> {
 
     /// Returns the row for `key` as of `view`, and adds the key to the view's read set.
     pub fn row(&self, view: &View<'_>, key: &T::Key) -> Result<Option<Arc<T::Value>>, ReadError> {
-        current_row::<T>(view, key, self.0.get(key), |row| {
+        let cache_key = (owner::<T>(view.namespace().id()), key.clone());
+        current_row::<T>(view, key, self.0.get(&cache_key), |row| {
             let bytes = row.heap_bytes();
-            self.0.insert(key.clone(), row, bytes);
+            self.0.insert(cache_key, row, bytes);
         })
     }
 
@@ -66,8 +70,15 @@ impl<T: Table<Key: Hash + Eq, Value: HeapSize>> RowCache<T> {
     }
 }
 
-/// The decoded row of a single-row table. Reading it takes no lock.
-pub struct SingletonCache<T: Table>(ArcSwapOption<CachedRow<T>>);
+/// Estimates the memory of a decoded row from its encoded size.
+const DECODED_SIZE_FACTOR: usize = 12;
+
+/// The decoded row of a table that has a single row, or one for each namespace.
+pub struct SingletonCache<T: Table> {
+    /// Reading it takes no lock, and other namespaces cannot evict it.
+    root: ArcSwapOption<CachedRow<T>>,
+    others: SizedLru<NamespaceId, CachedRow<T>>,
+}
 
 impl<T: Table<Key = ()>> SingletonCache<T> {
     /// Returns the row as of `view`, and adds its key to the view's read set.
@@ -75,14 +86,27 @@ impl<T: Table<Key = ()>> SingletonCache<T> {
     /// # Errors
     /// Fails if storage cannot be read.
     pub fn singleton(&self, view: &View<'_>) -> Result<Option<Arc<T::Value>>, ReadError> {
-        let cached = self.0.load().as_deref().cloned();
-        current_row::<T>(view, &(), cached, |row| self.0.store(Some(Arc::new(row))))
+        let namespace = owner::<T>(view.namespace().id());
+        if namespace.is_root() {
+            let cached = self.root.load().as_deref().cloned();
+            return current_row::<T>(view, &(), cached, |row| {
+                self.root.store(Some(Arc::new(row)))
+            });
+        }
+
+        current_row::<T>(view, &(), self.others.get(&namespace), |row| {
+            let bytes = DECODED_SIZE_FACTOR * T::encode(&row.1).len();
+            self.others.insert(namespace, row, bytes);
+        })
     }
 }
 
 impl<T: Table> Default for SingletonCache<T> {
     fn default() -> Self {
-        Self(ArcSwapOption::empty())
+        Self {
+            root: ArcSwapOption::empty(),
+            others: SizedLru::new(SINGLETON_CACHE_BYTES_MAX),
+        }
     }
 }
 
@@ -116,7 +140,9 @@ impl TokenCache {
         }
 
         let record = Arc::new(view.decode::<Tokens>(hash, &stored)?);
-        let path = view.barrier().name_chain(record.path.split('/'));
+        let path = view
+            .barrier()
+            .name_chain(&record.namespace, record.path.split('/'));
         let token = DecodedToken { record, path };
 
         if view.is_committed(stored.mod_revision) {
@@ -181,7 +207,7 @@ mod tests {
         let mut random = TestRandom::new(1);
         let barrier = Barrier::new(&Keyring::generate(UnixMillis::new(0), &mut random)).unwrap();
         let cache = SingletonCache::<TokenTunings>::default();
-        let read = |store: &MemoryStore| cache.singleton(&View::new(store, &barrier)).unwrap();
+        let read = |store: &MemoryStore| cache.singleton(&View::root(store, &barrier)).unwrap();
         let tuning = |seconds| TokenTuning {
             default_ttl: None,
             max_ttl: Ttl::from_seconds(seconds).ok(),
@@ -190,8 +216,13 @@ mod tests {
         assert_eq!(read(&store), None);
         let mut write = |store: &mut MemoryStore, seconds| {
             let mut txn = Txn::default();
-            txn.insert::<TokenTunings>(&barrier, &(), &tuning(seconds), &mut random)
-                .unwrap();
+            txn.insert_in::<TokenTunings>(
+                &View::root(store, &barrier),
+                &(),
+                &tuning(seconds),
+                &mut random,
+            )
+            .unwrap();
             store.commit(txn.into_ops());
         };
         write(&mut store, 1);
@@ -206,7 +237,7 @@ mod tests {
         // A write that does not commit leaves its revision to another.
         let mut discarded = store.clone();
         write(&mut discarded, 3);
-        let uncommitted = cache.singleton(&View::new(&LastUncommitted(discarded), &barrier));
+        let uncommitted = cache.singleton(&View::root(&LastUncommitted(discarded), &barrier));
         assert_eq!(*uncommitted.unwrap().unwrap(), tuning(3));
         write(&mut store, 4);
         assert_eq!(*read(&store).unwrap(), tuning(4));

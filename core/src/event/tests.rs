@@ -10,7 +10,7 @@ use crate::{
     },
     token::tests::TestCluster,
     types::{
-        Path, UnixMillis,
+        Namespace, Path, UnixMillis,
         limits::{EVENT_AGE_MS_MAX, EVENT_SEGMENT_MS},
     },
 };
@@ -20,6 +20,7 @@ fn emit_events(cluster: &mut TestCluster, bytes: usize) {
     let path = Path::parse("a").unwrap();
     for _ in 0..=bytes / 10 {
         txn.emit(Event {
+            namespace: Namespace::ROOT,
             kind: EventKind::Revoked,
             subject: EventSubject::Prefix(path.clone()),
             at: cluster.now,
@@ -34,7 +35,7 @@ fn emit_events(cluster: &mut TestCluster, bytes: usize) {
 /// Runs one cleanup step.
 fn step(cluster: &mut TestCluster, tidy: &mut EventTidy) -> Option<EventTidyStep> {
     let planned = {
-        let view = View::new(&cluster.store, &cluster.barrier);
+        let view = View::root(&cluster.store, &cluster.barrier);
         tidy.step(&view, cluster.now, &mut cluster.random).unwrap()
     };
     let (txn, outcome) = planned?;
@@ -44,7 +45,7 @@ fn step(cluster: &mut TestCluster, tidy: &mut EventTidy) -> Option<EventTidyStep
 }
 
 fn floor_and_row_counts(cluster: &TestCluster) -> (u64, usize, usize) {
-    let view = View::new(&cluster.store, &cluster.barrier);
+    let view = View::root(&cluster.store, &cluster.barrier);
     let floor = floor(&view).unwrap();
     (
         floor,
@@ -81,7 +82,7 @@ fn old_events_are_deleted_by_segment_and_raise_the_floor() {
     );
     assert_eq!(floor_and_row_counts(&cluster), (2, 1, 1));
     assert_eq!(step(&mut cluster, &mut tidy), None);
-    let view = View::new(&cluster.store, &cluster.barrier);
+    let view = View::root(&cluster.store, &cluster.barrier);
     assert_eq!(page(&view, 2, 9).unwrap().len(), 1);
     assert_eq!(page(&view, 4, 9).unwrap().len(), 0);
 }
@@ -120,7 +121,7 @@ fn secret_events_count_against_the_limits_and_are_deleted() {
     let (mut cluster, mut tidy) = (TestCluster::new(5), EventTidy::with_limits(2_000, 500));
     for round in 0..100 {
         let mut txn = Txn::default();
-        let view = View::new(&cluster.store, &cluster.barrier);
+        let view = View::root(&cluster.store, &cluster.barrier);
         record_secret_event(&view, &mut txn, SecretEvent::RecordingStarted);
         cluster.apply(txn);
         if round % 20 == 0 {
@@ -169,7 +170,7 @@ fn event_deletions_never_overlap() {
         emit_events(&mut cluster, 10);
         for _ in 0..3 {
             cluster.now = UnixMillis::new(cluster.now.get() + EVENT_AGE_MS_MAX + 1);
-            let view = View::new(&cluster.store, &cluster.barrier);
+            let view = View::root(&cluster.store, &cluster.barrier);
             let step = tidy.step(&view, cluster.now, &mut cluster.random).unwrap();
             let Some((txn, outcome)) = step else { continue };
             ranges.extend(txn.ops().iter().filter_map(|op| match op {

@@ -83,7 +83,7 @@ pub(crate) fn reindex(
             ));
         }
 
-        Ok(txn.insert::<EntityKeys>(barrier, &key, &entity, random)?)
+        Ok(txn.insert_in::<EntityKeys>(context.view, &key, &entity, random)?)
     })?;
 
     Ok(txn)

@@ -136,8 +136,8 @@ pub(super) fn save(
     let before = context.view.get::<Groups>(&id)?;
     let old_keys = before.as_ref().map(|row| index_keys(barrier, &row.value));
     let keys = (old_keys.unwrap_or_default(), index_keys(barrier, &group));
-    update_index::<GroupKeys>(barrier, txn, keys, &id, random)?;
-    upsert(barrier, txn, before, &id, group, random)
+    update_index::<GroupKeys>(context.view, txn, keys, &id, random)?;
+    upsert(context.view, txn, before, &id, group, random)
 }
 
 /// Updates the group with `id`. Without an ID, updates the group with the given name, or creates
@@ -220,9 +220,9 @@ pub fn delete_group(context: Context<'_>, id: GroupId) -> Result<Plan<()>, Token
         changes.leave_all(Member::Group(group.id))?;
         txn = changes.finish("id")?;
         for key in index_keys(context.view.barrier(), &group) {
-            txn.delete::<GroupKeys>(&key);
+            txn.delete_in::<GroupKeys>(context.view, &key);
         }
-        txn.delete::<Groups>(&group.id);
+        txn.delete_in::<Groups>(context.view, &group.id);
     }
     Ok(Plan { txn, response: () })
 }

@@ -11,7 +11,7 @@ use crate::{
     random::Random,
     state::{
         AliasHistory, AliasOrigin, AliasRecord, Entities, EntityRecord, FormerAlias, FormerAliases,
-        ReadError, Txn,
+        ReadError, Txn, View,
     },
     token::{Context, TokenError},
     types::{
@@ -179,22 +179,23 @@ pub(super) fn login_keys(barrier: &Barrier, entity: &EntityRecord) -> BTreeSet<N
 
 /// Updates the rows in [`FormerAliases`] of an entity that was stored as `before`.
 pub(super) fn update_index(
-    barrier: &Barrier,
+    view: &View<'_>,
     txn: &mut Txn,
     before: Option<&EntityRecord>,
     entity: &EntityRecord,
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
+    let barrier = view.barrier();
     let old = before
         .map(|before| login_keys(barrier, before))
         .unwrap_or_default();
     let new = login_keys(barrier, entity);
 
     for login in old.difference(&new) {
-        txn.delete::<FormerAliases>(&(*login, entity.id));
+        txn.delete_in::<FormerAliases>(view, &(*login, entity.id));
     }
     for login in new.difference(&old) {
-        txn.insert::<FormerAliases>(barrier, &(*login, entity.id), &(), random)?;
+        txn.insert_in::<FormerAliases>(view, &(*login, entity.id), &(), random)?;
     }
 
     Ok(())

@@ -9,7 +9,7 @@ use std::{
 use super::{EntityLookup, alias_case, find, history::login_key, table::read_or_merged};
 use crate::{
     mount::is_token_accessor,
-    state::{EntityRecord, FormerAlias, FormerAliases, ReadError, range_of},
+    state::{EntityRecord, FormerAlias, FormerAliases, ReadError},
     token::Context,
     types::{AliasId, EntityId, limits::ALIAS_ORIGINS_MAX},
 };
@@ -84,7 +84,7 @@ fn add_former_owners(
     ids: &mut BTreeSet<EntityId>,
 ) -> Result<bool, ReadError> {
     let login = login_key(context.view.barrier(), mount, name);
-    let range = range_of::<FormerAliases>(login.as_bytes());
+    let range = context.view.range_of::<FormerAliases>(login.as_bytes());
     let rows = context
         .view
         .peek_keys::<FormerAliases>(range, ALIAS_ORIGINS_MAX + 1)?;

@@ -9,7 +9,7 @@ use crate::{
     random::Random,
     state::{
         GroupMembers, GroupRecord, Member, MembershipCounts, Memberships, ReadError, Row, Table,
-        Txn, View, key_of, range_of, successor,
+        Txn, View, successor,
     },
     token::{Context, TokenError},
     types::{
@@ -22,6 +22,7 @@ type KeyRange = (Bytes, Bytes);
 
 /// Returns up to `limit` rows of a range. One call of `read` may return fewer than it is asked for.
 pub(super) fn read_rows<T: Table>(
+    view: &View<'_>,
     (mut start, end): KeyRange,
     limit: usize,
     read: impl Fn(KeyRange, usize) -> Result<Vec<Row<T>>, ReadError>,
@@ -30,7 +31,7 @@ pub(super) fn read_rows<T: Table>(
     while rows.len() < limit {
         let page = read((start, end.clone()), limit - rows.len())?;
         let Some(last) = page.last() else { break };
-        start = successor(&key_of::<T>(&last.key));
+        start = successor(&view.key_of::<T>(&last.key));
         rows.extend(page);
     }
     Ok(rows)
@@ -61,8 +62,9 @@ pub(super) fn stored_groups(
     if count == 0 {
         return Ok(groups);
     }
-    let range = range_of::<Memberships>(&member.to_bytes());
-    for row in read_rows::<Memberships>(range, count, |range, limit| view.peek(range, limit))? {
+    let range = view.range_of::<Memberships>(&member.to_bytes());
+    for row in read_rows::<Memberships>(view, range, count, |range, limit| view.peek(range, limit))?
+    {
         let (_, id) = row.key;
         match context.cache.groups.row(view, &id)? {
             Some(group) if group.generation == row.value => groups.current.push(group),
@@ -106,8 +108,10 @@ pub(super) fn subgroups(view: &View<'_>, group: GroupId) -> Result<Vec<GroupId>,
 }
 
 fn scan_members(view: &View<'_>, prefix: &[u8]) -> Result<DirectMembers, ReadError> {
-    let range = range_of::<GroupMembers>(prefix);
-    let rows = read_rows::<GroupMembers>(range, usize::MAX, |range, limit| view.scan(range, limit));
+    let range = view.range_of::<GroupMembers>(prefix);
+    let rows = read_rows::<GroupMembers>(view, range, usize::MAX, |range, limit| {
+        view.scan(range, limit)
+    });
     let mut members = DirectMembers::default();
     for row in rows? {
         match row.key.1 {
@@ -146,23 +150,26 @@ impl<'a> MembershipChanges<'a> {
         group: &GroupRecord,
         random: &mut dyn Random,
     ) -> Result<(), TokenError> {
-        let barrier = self.context.view.barrier();
+        let view = self.context.view;
         let key = (member, group.id);
         self.txn
-            .insert::<Memberships>(barrier, &key, &group.generation, random)?;
-        self.txn.insert_key::<GroupMembers>(&(group.id, member));
+            .insert_in::<Memberships>(view, &key, &group.generation, random)?;
+        self.txn
+            .insert_plain_in::<GroupMembers>(view, &(group.id, member), &());
         *self.count_changes.entry(member).or_default() += 1;
         Ok(())
     }
 
     /// Removes a member that has a row for the group.
     pub fn remove(&mut self, member: Member, group: GroupId) {
-        self.txn.delete::<GroupMembers>(&(group, member));
+        self.txn
+            .delete_in::<GroupMembers>(self.context.view, &(group, member));
         self.remove_membership_row(member, group);
     }
 
     fn remove_membership_row(&mut self, member: Member, group: GroupId) {
-        self.txn.delete::<Memberships>(&(member, group));
+        self.txn
+            .delete_in::<Memberships>(self.context.view, &(member, group));
         *self.count_changes.entry(member).or_default() -= 1;
         self.removed_rows += 1;
     }
@@ -191,12 +198,14 @@ impl<'a> MembershipChanges<'a> {
     /// generation, because an external group can have more rows than a transaction can delete.
     pub fn remove_all_members(&mut self, group: GroupId) -> Result<(), ReadError> {
         let view = self.context.view;
-        let range = range_of::<GroupMembers>(group.as_bytes());
+        let range = view.range_of::<GroupMembers>(group.as_bytes());
         let limit = GROUP_MEMBERS_MAX.saturating_sub(self.removed_rows);
         let peek = |range, limit| view.peek::<GroupMembers>(range, limit);
-        let rows = read_rows(range.clone(), limit, peek)?;
+        let rows = read_rows(view, range.clone(), limit, peek)?;
         if rows.len() < limit.min(GROUP_RANGE_DELETE_ROWS_MIN) {
-            for row in read_rows(range, limit, |range, n| view.scan::<GroupMembers>(range, n))? {
+            for row in read_rows(view, range, limit, |range, n| {
+                view.scan::<GroupMembers>(range, n)
+            })? {
                 self.remove(row.key.1, group);
             }
             return Ok(());
@@ -223,10 +232,14 @@ impl<'a> MembershipChanges<'a> {
                 return Err(TokenError::argument(field, problem));
             }
             match count {
-                0 => self.txn.delete::<MembershipCounts>(&member),
-                _ => self
+                0 => self
                     .txn
-                    .insert_plain::<MembershipCounts>(&member, &(count as u64))?,
+                    .delete_in::<MembershipCounts>(self.context.view, &member),
+                _ => self.txn.insert_plain_in::<MembershipCounts>(
+                    self.context.view,
+                    &member,
+                    &(count as u64),
+                ),
             }
         }
         Ok(self.txn)

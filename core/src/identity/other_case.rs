@@ -11,7 +11,7 @@ use super::{
     table::read_or_merged,
 };
 use crate::{
-    state::{GroupMembers, Member, MfaEnforcement, MountRecord, ReadError, range_of},
+    state::{GroupMembers, Member, MfaEnforcement, MountRecord, ReadError},
     token::Context,
     types::{EntityId, GroupId},
 };
@@ -138,9 +138,10 @@ impl Search<'_> {
 
     /// Returns a group's direct members, or enough of them to exceed the limit with the group.
     fn members(&self, id: GroupId) -> Result<Vec<Member>, ReadError> {
-        let range = range_of::<GroupMembers>(id.as_bytes());
-        let rows = read_rows::<GroupMembers>(range, self.members_max, |range, limit| {
-            self.context.view.peek(range, limit)
+        let view = self.context.view;
+        let range = view.range_of::<GroupMembers>(id.as_bytes());
+        let rows = read_rows::<GroupMembers>(view, range, self.members_max, |range, limit| {
+            view.peek(range, limit)
         })?;
 
         Ok(rows.into_iter().map(|row| row.key.1).collect())

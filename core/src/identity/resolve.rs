@@ -132,5 +132,5 @@ pub(crate) fn resolve_token_entity(
             .transpose()
     };
 
-    cache.memberships.get(context.view, &id, |_| true, resolve)
+    cache.memberships.get(context.view, id, |_| true, resolve)
 }

@@ -9,8 +9,8 @@ use crate::{
     mount::is_token_accessor,
     random::{Random, array},
     state::{
-        Entities, EntityKeys, EntityRecord, FormerAliases, ReadError, Row, Table, Txn, key_of,
-        range_of, successor,
+        Entities, EntityKeys, EntityRecord, FormerAliases, ReadError, Row, Table, Txn, View,
+        successor,
     },
     token::{Context, TokenError},
     types::{
@@ -124,9 +124,9 @@ pub fn list<T: Table>(
     after: Option<&T::Key>,
     limit: usize,
 ) -> Result<RecordPage<T>, ReadError> {
-    let (mut start, end) = range_of::<T>(&[]);
+    let (mut start, end) = context.view.range_of::<T>(&[]);
     if let Some(after) = after {
-        start = successor(&key_of::<T>(after));
+        start = successor(&context.view.key_of::<T>(after));
     }
     let view = context.view;
     let rows = view.scan::<T>((start, end.clone()), limit.clamp(1, PAGE_ROWS_MAX))?;
@@ -173,7 +173,6 @@ pub(super) fn save(
     entity.alias_history = history::storable(context, alias_history);
 
     let view = context.view;
-    let barrier = context.view.barrier();
     let before = view.get::<Entities>(&entity.id)?;
     let old_keys = before
         .as_ref()
@@ -181,35 +180,35 @@ pub(super) fn save(
         .transpose()?
         .unwrap_or_default();
     let keys = (old_keys, index_keys(context, &entity, Keys::Needed)?);
-    update_index::<EntityKeys>(barrier, txn, keys, &entity.id, random)?;
+    update_index::<EntityKeys>(view, txn, keys, &entity.id, random)?;
 
     let stored = before.as_ref().map(|row| &row.value);
-    history::update_index(barrier, txn, stored, &entity, random)?;
+    history::update_index(view, txn, stored, &entity, random)?;
 
     let id = entity.id;
-    upsert(barrier, txn, before, &id, entity, random)
+    upsert(view, txn, before, &id, entity, random)
 }
 
 /// Replaces the `old` keys of the record `id` in index `T` with the `new` ones.
 pub(super) fn update_index<T: Table<Key = NameHash>>(
-    barrier: &Barrier,
+    view: &View<'_>,
     txn: &mut Txn,
     (old, new): (BTreeSet<NameHash>, BTreeSet<NameHash>),
     id: &T::Value,
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
     for key in old.difference(&new) {
-        txn.delete::<T>(key);
+        txn.delete_in::<T>(view, key);
     }
     for key in new.difference(&old) {
-        txn.insert::<T>(barrier, key, id, random)?;
+        txn.insert_in::<T>(view, key, id, random)?;
     }
     Ok(())
 }
 
 /// Replaces the row `before`, or inserts a new one.
 pub(super) fn upsert<T: Table>(
-    barrier: &Barrier,
+    view: &View<'_>,
     txn: &mut Txn,
     before: Option<Row<T>>,
     key: &T::Key,
@@ -217,8 +216,8 @@ pub(super) fn upsert<T: Table>(
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
     match before {
-        None => txn.insert::<T>(barrier, key, &value, random)?,
-        Some(row) => txn.update::<T>(barrier, &Row { value, ..row }, random)?,
+        None => txn.insert_in::<T>(view, key, &value, random)?,
+        Some(row) => txn.update_in::<T>(view, &Row { value, ..row }, random)?,
     }
     Ok(())
 }
@@ -230,13 +229,13 @@ pub(super) fn remove(
     entity: &EntityRecord,
 ) -> Result<(), ReadError> {
     for key in index_keys(context, entity, Keys::Stored)? {
-        txn.delete::<EntityKeys>(&key);
+        txn.delete_in::<EntityKeys>(context.view, &key);
     }
     for login in history::login_keys(context.view.barrier(), entity) {
-        txn.delete::<FormerAliases>(&(login, entity.id));
+        txn.delete_in::<FormerAliases>(context.view, &(login, entity.id));
     }
 
-    txn.delete::<Entities>(&entity.id);
+    txn.delete_in::<Entities>(context.view, &entity.id);
     Ok(())
 }
 

@@ -244,6 +244,7 @@ pub(crate) fn remove(
     // A lease that is still being issued never had a grant event.
     if !record.is_issuing() {
         txn.emit(Event {
+            namespace: record.namespace.clone(),
             kind: termination.kind,
             subject: EventSubject::Lease(record.id.clone()),
             at: termination.at,

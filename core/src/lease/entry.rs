@@ -31,6 +31,7 @@ impl ValidLease {
     pub(super) fn event(&self, kind: EventKind, now: UnixMillis) -> Event {
         let record = &self.row.value;
         Event {
+            namespace: record.namespace.clone(),
             kind,
             subject: EventSubject::Lease(record.id.clone()),
             at: now,
@@ -54,7 +55,7 @@ pub(super) fn resolve<A: Action>(
 ) -> Result<ValidLease, LeaseError> {
     let context = permit.context;
     let caller = permit.caller.entry();
-    let key = context.view.barrier().name_chain(id.segments());
+    let key = context.view.name_chain(id.segments());
     let lease = match context.view.get::<Leases>(&key)? {
         // The permit's caller was validated in this view, so its rows need not be read again.
         Some(row) if row.value.token == *caller.hash() && row.value.batch.is_none() => {
@@ -71,7 +72,7 @@ pub(super) fn resolve<A: Action>(
 
 /// Returns the lease if it is valid, regardless of its owner.
 pub(super) fn find(context: Context<'_>, id: &LeaseId) -> Result<Option<ValidLease>, LeaseError> {
-    let key = context.view.barrier().name_chain(id.segments());
+    let key = context.view.name_chain(id.segments());
     match context.view.get::<Leases>(&key)? {
         Some(row) => validate(context, row),
         None => Ok(None),

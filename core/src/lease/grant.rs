@@ -107,7 +107,8 @@ pub(super) fn create_lease(
     let barrier = context.view.barrier();
     let owner = caller.entry();
     let mut record = LeaseRecord {
-        id: LeaseId::issue(new.path, random),
+        namespace: context.namespace().clone(),
+        id: LeaseId::issue(new.path, random).in_namespace(context.view.namespace().id()),
         payload: new.payload,
         token: *owner.hash(),
         created: context.now,
@@ -125,7 +126,7 @@ pub(super) fn create_lease(
         record.expires = context.now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
     }
 
-    let key = barrier.name_chain(record.id.segments());
+    let key = barrier.name_chain(&record.namespace, record.id.segments());
     depend_on_prefix_tombstones(context, &key);
     if view.get::<Leases>(&key)?.is_some() {
         return Err(LeaseError::argument(

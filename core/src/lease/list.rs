@@ -125,8 +125,10 @@ pub fn list_children(
         let child = path
             .filter(|path| path.segments().count() > depth)
             .map(|path| {
-                let barrier = permit.context.view.barrier();
-                barrier.name_chain(path.segments().take(depth + 1))
+                permit
+                    .context
+                    .view
+                    .name_chain(path.segments().take(depth + 1))
             });
 
         listing.leases.extend(page.leases);

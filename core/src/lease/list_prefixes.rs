@@ -22,13 +22,12 @@ impl KeyPrefixes {
             return Ok(Self([NameChain::default()].into()));
         };
         let context = permit.context;
-        let barrier = context.view.barrier();
         let normalized = token::normalize_source_path(context, prefix.as_str())?;
 
         // The cursor can be in a spelling whose last token has gone since.
         let name = token::username_with_spellings(context, &normalized)?;
         let depth = name.map_or_else(|| prefix.segments().count(), |name| name.segment);
-        let common = barrier.name_chain(normalized.split('/').take(depth));
+        let common = context.view.name_chain(normalized.split('/').take(depth));
         if after.is_some_and(|after| !after.starts_with(&common)) {
             return Err(LeaseError::argument(
                 "page_token",
@@ -45,7 +44,7 @@ impl KeyPrefixes {
         Ok(Self(
             spellings
                 .iter()
-                .map(|spelling| barrier.name_chain(spelling.split('/')))
+                .map(|spelling| context.view.name_chain(spelling.split('/')))
                 .collect(),
         ))
     }

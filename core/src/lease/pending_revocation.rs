@@ -42,7 +42,7 @@ pub(super) fn find<A>(
     id: &LeaseId,
 ) -> Result<Option<LeaseInfo>, LeaseError> {
     let context = permit.context;
-    let key = context.view.barrier().name_chain(id.segments());
+    let key = context.view.name_chain(id.segments());
     let Some(row) = context.view.get::<Credentials>(&key)? else {
         return Ok(None);
     };

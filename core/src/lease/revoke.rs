@@ -34,7 +34,7 @@ pub fn revoke(
             pending_revocation::find(permit, id)?.ok_or(error)?;
             // The terminated lease's row may not have been deleted yet. Deleting it now queues its
             // credential for revocation.
-            view.get::<Leases>(&view.barrier().name_chain(id.segments()))?
+            view.get::<Leases>(&view.name_chain(id.segments()))?
         }
         lease => Some(lease?.row),
     };
@@ -84,8 +84,10 @@ pub fn revoke_prefix(
         return Err(TokenError::from(MissingPrivilege::NoSudo(operation)).into());
     }
     let mut txn = Txn::default();
-    let barrier = permit.context.view.barrier();
-    let prefix = barrier.name_chain(permit.action.prefix().segments());
+    let prefix = permit
+        .context
+        .view
+        .name_chain(permit.action.prefix().segments());
     revoke_caller_leases(permit, &mut txn, &prefix)?;
     Ok(Plan { txn, response: () })
 }
@@ -97,7 +99,7 @@ pub(crate) fn write_prefix_tombstone(
     random: &mut dyn Random,
 ) -> Result<Plan<()>, TokenError> {
     let barrier = context.view.barrier();
-    let chain = barrier.name_chain(prefix.segments());
+    let chain = context.view.name_chain(prefix.segments());
     let mut txn = Txn::default();
 
     // No tombstone is needed if there is no lease. The range enters the read set, so a concurrent
@@ -108,6 +110,7 @@ pub(crate) fn write_prefix_tombstone(
     if !first.is_empty() {
         txn.insert::<PrefixTombstones>(barrier, &chain, &context.now, random)?;
         txn.emit(Event {
+            namespace: context.namespace().clone(),
             kind: EventKind::Revoked,
             subject: EventSubject::Prefix(prefix.clone()),
             at: context.now,
@@ -119,7 +122,7 @@ pub(crate) fn write_prefix_tombstone(
 
     if token::issues_tokens(prefix) {
         for spelling in token::source_path_spellings(context, prefix)? {
-            let chain = barrier.name_chain(spelling.split('/'));
+            let chain = context.view.name_chain(spelling.split('/'));
             token::revoke_path(context, &mut txn, &chain, random)?;
         }
     }

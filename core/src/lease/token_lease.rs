@@ -42,7 +42,7 @@ fn find_row<A>(
     id: &LeaseId,
 ) -> Result<Option<Row<TokenLeases>>, LeaseError> {
     let view = permit.context.view;
-    let exact = view.get::<TokenLeases>(&view.barrier().name_chain(id.segments()))?;
+    let exact = view.get::<TokenLeases>(&view.name_chain(id.segments()))?;
     if exact.is_some() || !permit.has_sudo() {
         return Ok(exact);
     }
@@ -52,7 +52,7 @@ fn find_row<A>(
     spellings.insert(normalize_source_path(permit.context, &text)?);
 
     for spelling in spellings {
-        if let Some(row) = view.get(&view.barrier().name_chain(spelling.split('/')))? {
+        if let Some(row) = view.get(&view.name_chain(spelling.split('/')))? {
             return Ok(Some(row));
         }
     }
@@ -62,7 +62,7 @@ fn find_row<A>(
 /// Returns whether the index row at `key` was written for this token.
 fn is_indexed_at<A>(permit: &Permit<'_, A>, token: &TokenEntry, key: &NameChain) -> bool {
     let barrier = permit.context.view.barrier();
-    key_of_token_lease(barrier, token.hash(), &token.record().path) == *key
+    key_of_token_lease(barrier, token.hash(), token.record()) == *key
 }
 
 /// Returns the details of a token's lease. Only the token itself sees its accessor, because

@@ -110,12 +110,13 @@ pub(crate) fn is_token_accessor(accessor: &str) -> bool {
     accessor.starts_with(TOKEN_BACKEND)
 }
 
-/// Returns the ID of the built-in mount at `path`.
+/// Returns the ID of the built-in mount at `path` in the view's namespace.
 pub fn built_in_id(view: &View<'_>, path: &'static str) -> MountId {
     // Stored names never contain "/", so the trailing slash keeps this hash distinct from the hash
     // of any stored name.
-    let hash = view
-        .barrier()
-        .name_hash(&NameHash::ROOT, &format!("{path}/"));
+    let hash = view.barrier().name_hash(
+        &NameHash::for_namespace(view.namespace()),
+        &format!("{path}/"),
+    );
     MountId::from_name_hash(&hash)
 }

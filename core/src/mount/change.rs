@@ -384,7 +384,7 @@ fn revoke_tokens(
     path: &Path,
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
-    let path = context.view.barrier().name_chain(path.segments());
+    let path = context.view.name_chain(path.segments());
     revoke_path(context, txn, &path, random)
 }
 

@@ -73,13 +73,12 @@ impl MountTable {
         txn: &mut Txn,
         random: &mut dyn Random,
     ) -> Result<(), BarrierError> {
-        let barrier = view.barrier();
         let mounts = &mut self.row.value;
         mounts.sort_by(|one, other| one.path.as_str().cmp(other.path.as_str()));
         if self.is_new {
-            return txn.insert::<Mounts>(barrier, &(), &self.row.value, random);
+            return txn.insert_in::<Mounts>(view, &(), &self.row.value, random);
         }
-        txn.update::<Mounts>(barrier, &self.row, random)
+        txn.update_in::<Mounts>(view, &self.row, random)
     }
 
     /// Checks that a mount of this kind can be created at `path`.

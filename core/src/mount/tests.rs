@@ -608,10 +608,10 @@ fn moved_mount_reports_its_previous_path() {
 #[test]
 fn routing_adds_the_mount_table_to_the_read_set() {
     let (mut cluster, root) = TestCluster::with_root(9);
-    let table = crate::state::key_of::<Mounts>(&());
+    let table = cluster.view().key_of::<Mounts>(&());
     // Three cases: no table yet, a cache miss, and a cache hit.
     for expected in ["MOUNT_NOT_FOUND", "OK", "OK"] {
-        let view = View::new(&cluster.store, &cluster.barrier);
+        let view = View::root(&cluster.store, &cluster.barrier);
         let path = path("a/b");
         let found = route(cluster.context(&view), &path);
         assert_eq!(reason(found), expected);

@@ -20,7 +20,7 @@ fn commit(
 ) {
     let mut txn = Txn::default();
     let mut random = TestRandom::new(cluster.random.next_u64());
-    let view = View::new(&cluster.store, &cluster.barrier);
+    let view = View::root(&cluster.store, &cluster.barrier);
     change(&view, &mut txn, &mut random).unwrap();
     cluster.apply(txn);
 }
@@ -45,7 +45,7 @@ fn list(cluster: &TestCluster, mount: MountId, directory: &str, limit: usize) ->
         .split('/')
         .filter(|part| !part.is_empty())
         .collect();
-    let view = View::new(&cluster.store, &cluster.barrier);
+    let view = View::root(&cluster.store, &cluster.barrier);
     let name_path = NamePath::new(&cluster.barrier, mount, &segments);
     let (mut names, mut after) = (Vec::new(), None);
     loop {
@@ -75,7 +75,7 @@ fn walk(
             .split('/')
             .filter(|part| !part.is_empty())
             .collect();
-        let view = View::new(&cluster.store, &cluster.barrier);
+        let view = View::root(&cluster.store, &cluster.barrier);
         let name_path = NamePath::new(&cluster.barrier, mount, &segments);
         let page = name_path.walk(&view, &after, limit).unwrap();
         assert!(page.paths.len() <= limit);

@@ -124,7 +124,7 @@ impl AclCache {
         };
         let build = || self.build(view, policies, entity, now);
 
-        Ok(self.acls.get(view, &key, is_usable, build)?.acl)
+        Ok(self.acls.get(view, key, is_usable, build)?.acl)
     }
 
     fn build(
@@ -177,7 +177,7 @@ impl AclCache {
             Ok(policy.map(|policy| CompiledPolicy::new(policy, now)))
         };
 
-        self.policies.get(view, name, is_usable, compile)
+        self.policies.get(view, name.clone(), is_usable, compile)
     }
 
     pub(crate) fn take_policy_usage(&self) -> CacheUsage {

@@ -11,10 +11,7 @@ use crate::{
     barrier::{BarrierError, NameHash},
     cluster_version::{self, ClusterVersion},
     random::Random,
-    state::{
-        Policies, PolicyRecord, ReadError, Row, RowCounts, Table, Txn, View, key_of, range_of,
-        successor,
-    },
+    state::{Policies, PolicyRecord, ReadError, Row, RowCounts, Table, Txn, View, successor},
     token::{
         Action, Context, ErrorKind, MissingPrivilege, Permit, Plan, RequiredAccess, TokenError,
         TokenTarget, allowed, lookup_target,
@@ -170,15 +167,15 @@ pub fn write(
             if rows >= POLICIES_STORED_MAX {
                 return Err(ManagePolicyError::TooMany);
             }
-            txn.insert_plain::<RowCounts>(&Policies::ID, &(rows + 1))?;
-            txn.insert::<Policies>(barrier, &key, &record, random)?;
+            txn.insert_plain_in::<RowCounts>(view, &Policies::ID, &(rows + 1));
+            txn.insert_in::<Policies>(view, &key, &record, random)?;
         }
         Some(row) => {
             let row = Row {
                 value: record,
                 ..row
             };
-            txn.update::<Policies>(barrier, &row, random)?;
+            txn.update_in::<Policies>(view, &row, random)?;
         }
     }
 
@@ -275,8 +272,8 @@ pub fn delete(permit: &Permit<'_, DeletePolicy>) -> Result<Plan<()>, ManagePolic
     let mut txn = Txn::default();
     if view.mod_revision::<Policies>(&key)?.is_some() {
         let rows = RowCounts::for_table::<Policies>(view)?;
-        txn.insert_plain::<RowCounts>(&Policies::ID, &rows.saturating_sub(1))?;
-        txn.delete::<Policies>(&key);
+        txn.insert_plain_in::<RowCounts>(view, &Policies::ID, &rows.saturating_sub(1));
+        txn.delete_in::<Policies>(view, &key);
     }
 
     Ok(Plan { txn, response: () })
@@ -302,20 +299,20 @@ pub fn list(
     limit: usize,
 ) -> Result<PolicyPage, ManagePolicyError> {
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
-    let (mut start, end) = range_of::<Policies>(&[]);
+    let view = permit.context().view;
+    let (mut start, end) = view.range_of::<Policies>(&[]);
     let mut names = Vec::new();
     match after {
-        Some(after) => start = successor(&key_of::<Policies>(after)),
+        Some(after) => start = successor(&view.key_of::<Policies>(after)),
         None => names.extend([PolicyName::default_policy(), PolicyName::root()]),
     }
 
-    let view = permit.context().view;
     let rows = view.scan::<Policies>((start, end.clone()), limit)?;
     // Large policies can make a page shorter than `limit`, so check whether more rows follow.
     let next = match rows.last() {
         None => None,
         Some(last) => {
-            let rest = (successor(&key_of::<Policies>(&last.key)), end);
+            let rest = (successor(&view.key_of::<Policies>(&last.key)), end);
             let more = !view.scan::<Policies>(rest, 1)?.is_empty();
             Some(last.key).filter(|_| more)
         }

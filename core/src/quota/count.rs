@@ -17,7 +17,7 @@ use crate::{
     random::Random,
     state::{
         CountedPath, Credentials, LeaseQuotaCreations, LeaseQuotaRecord, LeaseQuotaRemovalRecord,
-        LeaseQuotaRemovals, LeaseQuotas, QuotaScan, ReadError, Row, Tokens, Txn, View,
+        LeaseQuotaRemovals, LeaseQuotas, QuotaScan, ReadError, Row, TokenRecord, Tokens, Txn, View,
         strip_table_prefix,
     },
     token::Context,
@@ -61,9 +61,15 @@ pub(super) fn counted_path(path: &str) -> Option<Path> {
 }
 
 /// Records in `txn` the removal of a token that `path` issued at revision `created`.
-pub(crate) fn tally_token_removal(txn: &mut Txn, hash: &TokenHash, path: &str, created: u64) {
-    if let Some(path) = counted_path(path) {
-        txn.tally.record_token_removal(hash, path, created);
+pub(crate) fn tally_token_removal(
+    txn: &mut Txn,
+    hash: &TokenHash,
+    record: &TokenRecord,
+    created: u64,
+) {
+    if let Some(path) = counted_path(&record.path) {
+        txn.tally
+            .record_token_removal(hash, record.namespace.clone(), path, created);
     }
 }
 
@@ -159,7 +165,9 @@ pub fn update_lease_counts(
         .map(|(key, removed)| {
             let (chain, source_path) = match removed.location {
                 CountedPath::Chain(chain) => (chain, None),
-                CountedPath::Path(path) => (barrier.name_chain(path.segments()), Some(path)),
+                CountedPath::Path(namespace, path) => {
+                    (barrier.name_chain(&namespace, path.segments()), Some(path))
+                }
             };
             Removal {
                 key,

@@ -81,11 +81,11 @@ impl<'a> Coverage<'a> {
 
     /// Returns whether the user has tokens in another spelling than the one that `quota` counts.
     fn has_uncounted_tokens(&self, quota: &LeaseQuotaRecord) -> Result<bool, ReadError> {
-        let barrier = self.context.view.barrier();
+        let view = self.context.view;
         let spellings = token::token_spellings(self.context, self.path.normalized())?;
         let stored = spellings
             .iter()
-            .map(|spelling| barrier.name_chain(spelling.split('/')));
+            .map(|spelling| view.name_chain(spelling.split('/')));
 
         // Read the lower-case range even if it is empty, to conflict with a concurrent login.
         for chain in stored.chain([self.chain.clone()]) {
@@ -105,14 +105,14 @@ impl<'a> Coverage<'a> {
 /// Returns the chain of the lease IDs that a quota covers. They have a username in lower case,
 /// except that an LDAP name keeps the spelling of its alias before cluster version 7.
 fn covered_chain(context: Context<'_>, path: &QuotaPath) -> Result<NameChain, ReadError> {
-    let barrier = context.view.barrier();
+    let view = context.view;
     let text = path.normalized();
     if let Ok(parsed) = Path::parse(text)
         && (cluster_version::is_at_least(context.view, ClusterVersion::V7)
             || mount_for_path(context, &parsed)?.is_some_and(|mount| mount.backend == "userpass"))
         && let Some(name) = NameInPath::find(context, text)?
     {
-        return Ok(barrier.name_chain(name.normalize(text).split('/')));
+        return Ok(view.name_chain(name.normalize(text).split('/')));
     }
-    Ok(barrier.name_chain(path.segments()))
+    Ok(view.name_chain(path.segments()))
 }

@@ -125,14 +125,19 @@ fn scan_tokens(
     let rows = view.peek::<Tokens>((from, end), limit)?;
 
     for row in &rows {
-        let covered = counted_path(&row.value.path)
-            .is_some_and(|path| quota.covers(&barrier.name_chain(path.segments()), Some(&path)));
+        let covered = counted_path(&row.value.path).is_some_and(|path| {
+            quota.covers(
+                &barrier.name_chain(&row.value.namespace, path.segments()),
+                Some(&path),
+            )
+        });
         if covered && row.create_revision <= counter.create_revision {
             counter.value.found += 1;
             // Make this step conflict with the token's removal but not with its renewal, by
             // depending on the accessor row, which changes only on removal.
             if let Some(accessor) = &row.value.accessor {
-                view.depend_on::<Accessors>(&barrier.accessor_hash(accessor));
+                view.in_namespace(&row.value.namespace)
+                    .depend_on::<Accessors>(&barrier.accessor_hash(accessor));
             }
         }
     }
@@ -145,6 +150,6 @@ fn scan_tokens(
 
 /// Returns whether a quota can cover tokens, whose source paths are all under `auth`.
 fn may_cover_tokens(view: &View<'_>, chain: &NameChain) -> bool {
-    let auth = view.barrier().name_chain(["auth"].into_iter());
+    let auth = view.name_chain(["auth"].into_iter());
     chain.is_empty() || chain.starts_with(&auth)
 }

@@ -78,13 +78,13 @@ impl TestCluster {
     }
 
     fn rotate(&mut self) {
-        let view = View::new(&self.store, &self.active);
+        let view = View::root(&self.store, &self.active);
         let txn = add_key(&view, UnixMillis::new(2), &mut self.random).unwrap();
         self.commit(txn);
     }
 
     fn verify_quorum(&self, shares: &[Share]) -> Result<ShareQuorum, SealError> {
-        ShareQuorum::verify(&View::new(&self.store, &self.active), shares)
+        ShareQuorum::verify(&View::root(&self.store, &self.active), shares)
     }
 
     fn rekey(&mut self, shares: u8, threshold: u8) {
@@ -93,12 +93,12 @@ impl TestCluster {
             .unwrap();
         let (candidate, new_shares) =
             CandidateKey::generate(ShareKind::Root, shares, threshold, &mut self.random).unwrap();
-        let view = View::new(&self.store, &self.active);
+        let view = View::root(&self.store, &self.active);
         assert!(!candidate.is_installed(&view).unwrap());
         let now = UnixMillis::new(3);
         let txn = rekey(&view, &quorum, &candidate, now, &mut self.random).unwrap();
         self.commit(txn);
-        let view = View::new(&self.store, &self.active);
+        let view = View::root(&self.store, &self.active);
         assert!(candidate.is_installed(&view).unwrap());
         (self.shares, self.threshold) = (new_shares, threshold);
     }
@@ -108,15 +108,20 @@ impl TestCluster {
         let record = PolicyRecord::new(name.clone(), "canary".into());
         let key = crate::policy::policy_key(&self.active, &name);
         let mut txn = Txn::default();
-        txn.insert::<Policies>(&self.active, &key, &record, &mut self.random)
-            .unwrap();
+        txn.insert_in::<Policies>(
+            &View::root(&self.store, &self.active),
+            &key,
+            &record,
+            &mut self.random,
+        )
+        .unwrap();
         self.written.push(name);
         self.commit(txn);
     }
 
     /// Asserts that `barrier` can decrypt everything written so far.
     fn assert_reads_all(&self, barrier: &Barrier) {
-        let view = View::new(&self.store, barrier);
+        let view = View::root(&self.store, barrier);
         for name in &self.written {
             let key = crate::policy::policy_key(barrier, name);
             assert!(view.get::<Policies>(&key).unwrap().is_some());
@@ -189,8 +194,8 @@ fn rotation_applies_only_to_new_writes() {
     cluster.write();
     cluster.rotate();
     cluster.write();
-    let view = View::new(&cluster.store, &cluster.active);
-    let rows = range_of::<Policies>(&[]);
+    let view = View::root(&cluster.store, &cluster.active);
+    let rows = view.range_of::<Policies>(&[]);
     let terms: Vec<u8> = cluster
         .store
         .records()
@@ -234,7 +239,7 @@ fn rekey_invalidates_an_earlier_quorum() {
     cluster.rekey(3, 2);
     let (candidate, _) =
         CandidateKey::generate(ShareKind::Root, 1, 1, &mut cluster.random).unwrap();
-    let view = View::new(&cluster.store, &cluster.active);
+    let view = View::root(&cluster.store, &cluster.active);
     let now = UnixMillis::new(9);
     let result = rekey(&view, &quorum, &candidate, now, &mut TestRandom::new(1));
     assert!(matches!(result, Err(SealError::Stale)));
@@ -264,7 +269,7 @@ fn auto_unseal_uses_recovery_shares_for_the_quorum() {
     let candidate = |kind| CandidateKey::generate(kind, 5, 3, &mut TestRandom::new(8)).unwrap();
     let (root_candidate, _) = candidate(ShareKind::Root);
     let (recovery_candidate, new_shares) = candidate(ShareKind::Recovery);
-    let view = View::new(&cluster.store, &cluster.active);
+    let view = View::root(&cluster.store, &cluster.active);
     let result = rekey(
         &view,
         &quorum,
@@ -288,7 +293,7 @@ fn auto_unseal_uses_recovery_shares_for_the_quorum() {
     let after: Option<Bytes> = read_plain::<Keyrings>(&cluster.store, &()).unwrap();
     assert_eq!(before, after);
     let shamir_cluster = TestCluster::new(7);
-    let view = View::new(&shamir_cluster.store, &shamir_cluster.active);
+    let view = View::root(&shamir_cluster.store, &shamir_cluster.active);
     assert!(matches!(
         has_shares(&view, ShareKind::Recovery),
         Err(SealError::NoSuchShares(_))
@@ -322,7 +327,7 @@ fn root_key_can_be_replaced_under_auto_unseal() {
     let quorum = cluster.verify_quorum(&shares[..2]).unwrap();
     let new_root_key = RootKey::generate(&mut cluster.random);
     let candidate = CandidateKey::from_provider(new_root_key.clone(), stored("new"));
-    let view = View::new(&cluster.store, &cluster.active);
+    let view = View::root(&cluster.store, &cluster.active);
     let now = UnixMillis::new(4);
     let txn = rekey(&view, &quorum, &candidate, now, &mut TestRandom::new(1)).unwrap();
     drop(view);
@@ -339,7 +344,7 @@ fn root_key_can_be_replaced_under_auto_unseal() {
     let quorum = shamir_cluster
         .verify_quorum(&shamir_cluster.shares[..3])
         .unwrap();
-    let view = View::new(&shamir_cluster.store, &shamir_cluster.active);
+    let view = View::root(&shamir_cluster.store, &shamir_cluster.active);
     let result = rekey(&view, &quorum, &candidate, now, &mut TestRandom::new(1));
     assert!(matches!(result, Err(SealError::Stale)));
 }
@@ -359,14 +364,14 @@ fn rotation_is_due_by_age_or_operation_count() {
         interval,
     };
     let write = |cluster: &mut TestCluster, change: WriteRotationConfig| {
-        let view = View::new(&cluster.store, &cluster.active);
+        let view = View::root(&cluster.store, &cluster.active);
         let txn = write_config(&view, &change, &mut TestRandom::new(1))?;
         drop(view);
         cluster.commit(txn);
         Ok::<_, SealError>(())
     };
     let is_due = |cluster: &TestCluster, now| {
-        let view = View::new(&cluster.store, &cluster.active);
+        let view = View::root(&cluster.store, &cluster.active);
         let due = rotate_when_due(&view, now, &mut TestRandom::new(2)).unwrap();
         due.is_some()
     };
@@ -385,7 +390,7 @@ fn rotation_is_due_by_age_or_operation_count() {
     write(&mut cluster, change(None, None, Some(day))).unwrap();
     cluster.rekey(3, 2);
     assert!(!is_due(&cluster, at(86_399)) && is_due(&cluster, at(86_400)));
-    let view = View::new(&cluster.store, &cluster.active);
+    let view = View::root(&cluster.store, &cluster.active);
     let txn = rotate_when_due(&view, at(86_400), &mut TestRandom::new(2)).unwrap();
     drop(view);
     cluster.commit(txn.unwrap());
@@ -448,7 +453,7 @@ impl TestCluster {
     }
 
     fn migrate(&mut self, quorum: &ShareQuorum, seal: &NewSeal) -> Result<(), SealError> {
-        let view = View::new(&self.store, &self.active);
+        let view = View::root(&self.store, &self.active);
         let txn = migrate(&view, quorum, seal, UnixMillis::new(4), &mut self.random)?;
         self.commit(txn);
         Ok(())
@@ -496,7 +501,7 @@ fn migrations_keep_the_shares_and_retire_the_old_seal() {
         previous = current;
         cluster.verify_quorum(&cluster.shares[2..]).unwrap();
         cluster.assert_reads_all(&cluster.caught_up_barrier(&lagging).unwrap());
-        let view = View::new(&cluster.store, &cluster.active);
+        let view = View::root(&cluster.store, &cluster.active);
         let has_backup = |kind| view.get::<SharesBackups>(&kind).unwrap().is_some();
         assert_eq!(has_backup(ShareKind::Recovery), to_provider);
         assert_eq!(has_backup(ShareKind::Root), !to_provider);
@@ -531,7 +536,7 @@ impl TestCluster {
 
     fn enable_recovery_unseal(&mut self) -> Result<(), SealError> {
         let quorum = self.quorum();
-        let view = View::new(&self.store, &self.active);
+        let view = View::root(&self.store, &self.active);
         let txn = recovery::enable(&view, &quorum, &mut self.random)?;
         self.commit(txn);
         Ok(())
@@ -539,7 +544,7 @@ impl TestCluster {
 
     fn install(&mut self, candidate: &CandidateKey) {
         let (quorum, now) = (self.quorum(), UnixMillis::new(5));
-        let view = View::new(&self.store, &self.active);
+        let view = View::root(&self.store, &self.active);
         let txn = rekey(&view, &quorum, candidate, now, &mut self.random).unwrap();
         self.commit(txn);
     }
@@ -594,7 +599,7 @@ fn keys_from_before_disabling_do_not_open_the_later_state() {
     let NewSeal::Provider(root, stored) = cluster.new_provider_seal() else {
         unreachable!()
     };
-    let view = View::new(&cluster.store, &cluster.active);
+    let view = View::root(&cluster.store, &cluster.active);
     let now = UnixMillis::new(6);
     let txn = recovery::disable(&view, &root, &stored, now, &mut cluster.random);
     cluster.store.commit(txn.unwrap().into_ops());
@@ -613,7 +618,7 @@ fn keys_from_before_disabling_do_not_open_the_later_state() {
     cluster.shares = shares;
     cluster.enable_recovery_unseal().unwrap();
     for barrier in [oldest, Barrier::new(&old.keyring).unwrap()] {
-        assert!(shared_key(&View::new(&cluster.store, &barrier)).is_err());
+        assert!(shared_key(&View::root(&cluster.store, &barrier)).is_err());
         assert!(cluster.caught_up_barrier(&barrier).is_err());
     }
     cluster.assert_reads_all(&cluster.active);

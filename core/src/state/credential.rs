@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     barrier::{NameChain, NameHash, TokenHash},
-    types::{LeaseId, MountId, Path, Secret, Ttl, UnixMillis},
+    types::{LeaseId, MountId, Namespace, Path, Secret, Ttl, UnixMillis},
 };
 
 /// The table of external credentials.
@@ -24,6 +24,8 @@ pub enum Credentials {}
 /// A credential in an external system.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CredentialRecord {
+    /// The namespace of the lease and of the mount.
+    pub namespace: Namespace,
     /// The credential's lease.
     pub lease: LeaseId,
     /// The mount that issued it.
@@ -79,6 +81,7 @@ impl Table for Credentials {
     fn encode(value: &CredentialRecord) -> Zeroizing<Vec<u8>> {
         let failure = value.last_failure.as_ref();
         let plain = proto::Credential {
+            namespace: value.namespace.to_proto(),
             format: FORMAT,
             path: value.lease.path().as_str().into(),
             suffix: value.lease.suffix().into(),
@@ -104,6 +107,7 @@ impl Table for Credentials {
         let problem = std::mem::take(&mut plain.problem);
 
         Some(CredentialRecord {
+            namespace: Namespace::from_proto(plain.namespace.as_ref())?,
             lease: LeaseId::from_parts(Path::parse(&plain.path).ok()?, &plain.suffix).ok()?,
             mount: MountId::from_slice(&plain.mount)?,
             connection: std::mem::take(&mut plain.connection),

@@ -6,9 +6,11 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::{
-    Entities, Groups, MembershipCounts, Policies, Store, StoreError, TAG, Table,
+    Entities, Groups, KeyParts, MembershipCounts, NamespaceNames, Namespaces, Policies, Store,
+    StoreError, TAG, Table,
     membership::{ENTITY, GROUP},
     read_set::KeyList,
+    table::overlaps_scoped_rows,
 };
 use crate::cache::HeapSize;
 
@@ -18,15 +20,18 @@ const NONE: u64 = u64::MAX;
 /// A class of rows whose changes are tracked together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum RowClass {
-    /// Policies and groups. They must never be readable before they commit.
+    /// Policies, groups and namespaces. They must never be readable before they commit.
     Shared,
     /// Entities, which logins change.
     Entity,
     Untracked,
 }
 
-/// The key prefixes of the tracked rows. Each change to a member's groups writes its count.
-const TRACKED_PREFIXES: [(&[u8], RowClass); 5] = [
+/// The key prefixes of the tracked rows, as they are in the root namespace. Each change to a member's
+/// groups writes its count.
+const TRACKED_PREFIXES: [(&[u8], RowClass); 7] = [
+    (&[TAG, Namespaces::ID], RowClass::Shared),
+    (&[TAG, NamespaceNames::ID], RowClass::Shared),
     (&[TAG, Policies::ID], RowClass::Shared),
     (&[TAG, Groups::ID], RowClass::Shared),
     (&[TAG, MembershipCounts::ID, GROUP], RowClass::Shared),
@@ -36,9 +41,13 @@ const TRACKED_PREFIXES: [(&[u8], RowClass); 5] = [
 
 impl RowClass {
     fn for_key(key: &[u8]) -> Self {
+        let Some(parts) = KeyParts::parse(key) else {
+            return Self::Untracked;
+        };
+
         TRACKED_PREFIXES
             .iter()
-            .find(|(prefix, _)| key.starts_with(prefix))
+            .find(|(prefix, _)| parts.table == prefix[1] && parts.key.starts_with(&prefix[2..]))
             .map_or(Self::Untracked, |(_, class)| *class)
     }
 
@@ -88,7 +97,7 @@ impl AccessRevisions {
         self.record_key(start, revision);
 
         for (prefix, _) in TRACKED_PREFIXES {
-            if (start..end).contains(&prefix) {
+            if (start..end).contains(&prefix) || overlaps_scoped_rows(start, end) {
                 self.record_key(prefix, revision);
             }
         }

@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, associated_data, known_format};
 use crate::{
     barrier::{Barrier, TokenHash},
-    types::{Accessor, LeaseId, Path, UnixMillis},
+    types::{Accessor, LeaseId, Namespace, Path, UnixMillis},
 };
 
 /// The table of events.
@@ -47,6 +47,8 @@ pub enum EventSubject {
 /// A change to a lease or token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
+    /// The subject's namespace.
+    pub namespace: Namespace,
     /// The kind of change.
     pub kind: EventKind,
     /// The lease, prefix or token that changed.
@@ -90,6 +92,7 @@ impl Events {
 impl Event {
     fn to_proto(&self) -> proto::Event {
         let mut event = proto::Event {
+            namespace: self.namespace.to_proto(),
             kind: match self.kind {
                 EventKind::Granted => GRANTED,
                 EventKind::Renewed => RENEWED,
@@ -146,6 +149,7 @@ impl Event {
         };
 
         Some(Self {
+            namespace: Namespace::from_proto(event.namespace.as_ref())?,
             kind,
             subject,
             at: UnixMillis::new(event.at_ms),

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     barrier::{Barrier, NameChain, TokenHash},
-    types::{DisplayName, EntityId, LeaseId, Path, RoleName, Secret, Ttl, UnixMillis},
+    types::{DisplayName, EntityId, LeaseId, Namespace, Path, RoleName, Secret, Ttl, UnixMillis},
 };
 
 /// The table of leases.
@@ -29,6 +29,8 @@ pub enum Leases {}
 /// A stored lease. Its terms are fixed at grant time; renewal changes only its expiry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseRecord {
+    /// The lease's namespace. Its token may belong to an ancestor.
+    pub namespace: Namespace,
     /// The lease ID.
     pub id: LeaseId,
     /// Opaque data that describes the leased resource.
@@ -70,13 +72,15 @@ impl LeaseRecord {
     /// Returns the source path that the lease is indexed under, if its owner is a batch token.
     pub fn batch_source_path(&self, barrier: &Barrier) -> Option<NameChain> {
         let batch = self.batch.as_ref()?;
-        Some(barrier.name_chain(batch.path.split('/')))
+        Some(barrier.name_chain(&batch.namespace, batch.path.split('/')))
     }
 }
 
 /// The details of a batch token that owns a lease. Batch tokens are not stored anywhere else.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchOwner {
+    /// The token's namespace.
+    pub namespace: Namespace,
     /// The parent token, or `None` for an orphan.
     pub parent: Option<TokenHash>,
     /// The token's source path.
@@ -111,6 +115,7 @@ impl Table for Leases {
 
     fn encode(value: &LeaseRecord) -> Zeroizing<Vec<u8>> {
         let plain = proto::Lease {
+            namespace: value.namespace.to_proto(),
             format: FORMAT,
             path: value.id.path().as_str().into(),
             suffix: value.id.suffix().into(),
@@ -123,6 +128,7 @@ impl Table for Leases {
             last_renewal_ms: value.last_renewal.map(UnixMillis::get),
             last_increment_s: value.last_increment.map(Ttl::as_seconds),
             batch: value.batch.as_ref().map(|batch| proto::BatchOwner {
+                namespace: batch.namespace.to_proto(),
                 parent: batch.parent.map(|parent| parent.as_bytes().to_vec()),
                 path: batch.path.clone(),
                 display_name: batch.display_name.as_str().into(),
@@ -143,6 +149,7 @@ impl Table for Leases {
             .filter(|p| known_format(p.format))?;
 
         Some(LeaseRecord {
+            namespace: Namespace::from_proto(plain.namespace.as_ref())?,
             id: LeaseId::from_parts(Path::parse(&plain.path).ok()?, &plain.suffix).ok()?,
             payload: Secret::new(std::mem::take(&mut plain.payload)),
             token: TokenHash::from_slice(&plain.token_hash)?,
@@ -158,6 +165,7 @@ impl Table for Leases {
             batch: match plain.batch.take() {
                 None => None,
                 Some(mut batch) => Some(BatchOwner {
+                    namespace: Namespace::from_proto(batch.namespace.as_ref())?,
                     parent: decode_parent(batch.parent.as_deref())?,
                     path: std::mem::take(&mut batch.path),
                     display_name: DisplayName::from_record(std::mem::take(&mut batch.display_name)),

@@ -2,7 +2,9 @@
 //! [`Txn`] collects writes. Both pass all data through the barrier. Higher layers never handle raw
 //! keys, and this layer contains no business rules.
 //!
-//! Every key starts with [`TAG`] and its table's ID.
+//! Every key starts with [`TAG`] and its table's ID. Each namespace has its own copy of the *scoped*
+//! tables, which `catalog.rs` lists. Outside the root, their keys have the byte 0xf0 and the
+//! namespace's ID before the table's ID.
 //!
 //! | ID | Table | Key | Lifetime |
 //! |----|-------|-----|----------|
@@ -71,6 +73,9 @@
 //! | 97 | [`MfaEnforcements`] | fixed | while there is an enforcement |
 //! | 98 | [`FormerAliases`] | name hash, entity ID | while the entity's history has that login |
 //! | 99 | [`OrphanSearches`] | fixed | from the first search after a restore or a recovery |
+//! | 100 | [`Namespaces`] | namespace ID | until the namespace's deletion is complete |
+//! | 101 | [`NamespaceNames`] | name hash | same as the child namespace |
+//! | 102 | [`MountNamespaces`] | mount ID | same as the mount, outside the root namespace |
 //!
 //! A mount's rows in tables 41 to 45 and 71 are deleted at the latest when it is unmounted.
 
@@ -79,6 +84,7 @@ mod alias_history;
 mod audited_headers;
 mod backend_row;
 mod batch_lease;
+mod catalog;
 mod cleanup_queue;
 mod credential;
 mod credential_queue;
@@ -106,6 +112,7 @@ mod lease_quotas;
 mod membership;
 mod mfa_enforcements;
 mod mount;
+mod namespace;
 mod orphan_by_creator;
 mod orphan_search;
 mod policy;
@@ -149,6 +156,7 @@ pub use alias_history::{AliasHistory, AliasOrigin, FormerAlias, FormerAliases};
 pub use audited_headers::AuditedHeaders;
 pub use backend_row::{BackendKey, BackendRecord, BackendRows};
 pub use batch_lease::BatchLeases;
+pub use catalog::SharedTable;
 pub use cleanup_queue::{CleanupQueue, CleanupTask};
 pub use credential::{CredentialRecord, Credentials, LeasedCredential};
 pub use credential_queue::{ConnectionKey, CredentialQueue, QueuedCredential, RevocationStage};
@@ -178,6 +186,7 @@ pub use lease_quotas::{LeaseQuotaRecord, LeaseQuotas, LeaseQuotasRecord};
 pub use membership::{GroupMembers, Member, MembershipCounts, Memberships};
 pub use mfa_enforcements::{MfaEnforcement, MfaEnforcements};
 pub use mount::{AuditNonHmacKeys, MountAttributes, MountRecord, Mounts, UserLockout};
+pub use namespace::{MountNamespaces, NamespaceNames, NamespaceRecord, Namespaces};
 pub use orphan_by_creator::OrphansByCreator;
 pub use orphan_search::{OrphanSearch, OrphanSearches};
 pub use policy::{Policies, PolicyRecord, TemplateOptions};
@@ -202,8 +211,8 @@ pub use share_digests::{ShareDigestSets, ShareDigests};
 pub use shares_backup::{EncryptedShare, SharesBackup, SharesBackups};
 pub use store::{Store, StoreError, StoredRecord};
 pub use stored_root_key::{StoredRootKey, StoredRootKeys};
-pub(crate) use table::strip_table_prefix;
-pub use table::{Row, TAG, Table, key_of, range_of};
+pub use table::{KeyParts, Row, TAG, Table, key_of, range_of, scoped_range};
+pub(crate) use table::{owner, strip_table_prefix};
 pub(crate) use tally::{CountedPath, Tally};
 pub use time_index::{Due, DueCursor, DueKind, TimeIndex};
 pub use token::{LoginRecord, TokenRecord, Tokens};

@@ -6,7 +6,10 @@ use std::{collections::BTreeSet, ops::Range, sync::Arc};
 use bytes::Bytes;
 
 use super::{Dependencies, Table, table::append_key};
-use crate::{cache::HeapSize, types::UnixMillis};
+use crate::{
+    cache::HeapSize,
+    types::{NamespaceId, UnixMillis},
+};
 
 /// Initial capacity, in keys and in bytes for each. It is enough for a typical request.
 const TYPICAL_KEYS: usize = 24;
@@ -93,11 +96,11 @@ impl ReadLog {
     }
 
     /// Records a row, and returns its storage key.
-    pub fn add<T: Table>(&mut self, key: &T::Key) -> &[u8] {
+    pub fn add<T: Table>(&mut self, namespace: NamespaceId, key: &T::Key) -> &[u8] {
         let KeyList { bytes, ends } = &mut self.keys;
         let start = bytes.len();
 
-        append_key::<T>(key, bytes);
+        append_key::<T>(namespace, key, bytes);
         ends.push(bytes.len());
         &bytes[start..]
     }

@@ -1,58 +1,38 @@
 //! Decrypts and decodes stored rows of any table, one at a time, to verify a snapshot.
 //!
-//! **Invariant:** every table is checked. A [`Table`] does not compile until it is listed here, and
-//! a row of an unknown table counts as a failure.
+//! **Invariant:** every table is checked. A [`Table`] does not compile until it is in the catalog,
+//! and a row of an unknown table counts as a failure.
 
 use std::{collections::BTreeMap, fmt};
 
-use super::{RootKeysBefore, StoredRecord, Table, strip_table_prefix, view::decode_row};
+use super::{
+    KeyParts, RootKeysBefore, StoredRecord, Table, catalog::check_table_row, table::read_key_in,
+    view::decode_row,
+};
 use crate::barrier::Barrier;
 
 /// The name under which rows that belong to no table are counted.
 const UNKNOWN_TABLE: &str = "unknown";
 
-/// A table that [`RowCheck`] decodes. Only `checked_tables!` may implement it.
-#[diagnostic::on_unimplemented(note = "add the table to `checked_tables!` in `row_check.rs`")]
-pub trait CheckedTable {}
-
-macro_rules! checked_tables {
-    ($($table:ident)*) => {
-        $(impl CheckedTable for super::$table {})*
-
-        /// Returns the name of the row's table, and whether the row is valid.
-        fn check_row(barrier: &Barrier, key: &[u8], row: &StoredRecord) -> (&'static str, bool) {
-            match key.get(1).copied() {
-                $(Some(<super::$table as Table>::ID) => (
-                    <super::$table as Table>::NAME,
-                    is_valid::<super::$table>(barrier, key, row),
-                ),)*
-                _ => (UNKNOWN_TABLE, false),
-            }
-        }
-    };
+/// Returns the name of the row's table, and whether the row is valid.
+fn check_row(barrier: &Barrier, key: &[u8], row: &StoredRecord) -> (&'static str, bool) {
+    KeyParts::parse(key)
+        .and_then(|parts| check_table_row(parts.table, barrier, key, row))
+        .unwrap_or((UNKNOWN_TABLE, false))
 }
 
-checked_tables! {
-    SealConfigs Keyrings RootKeys ExpirationHolds RotationConfigs ShareDigestSets
-    RecoverableRootKeys SelfInits Tokens Accessors TokenChildren Tombstones OrphanMarkers TimeIndex
-    Dedupes Leases LeasesByToken PrefixTombstones Mounts SecretNames Secrets KvMetadatas KvVersions
-    KvConfigs Cubbyholes CubbyholeSecrets Policies TokenRoles TokenLeases TokenPathTombstones
-    TokenTunings CleanupQueue RootKeysBefore StoredRootKeys RecoveryKeys SharesBackups Events
-    EventMarks EventFloor BatchLeases RestoreMarks RowCounts RateLimits LeaseQuotas
-    LeaseQuotaCreations LeaseQuotaRemovals RunVersions BackendRows Entities EntityKeys
-    AuditedHeaders Credentials CredentialQueue SecretEvents KvDeletions Groups GroupKeys Memberships
-    MembershipCounts GroupMembers EntityTombstones OrphansByCreator MfaEnforcements FormerAliases
-    OrphanSearches
-}
-
-fn is_valid<T: Table>(barrier: &Barrier, storage_key: &[u8], row: &StoredRecord) -> bool {
+pub(super) fn is_valid<T: Table>(
+    barrier: &Barrier,
+    storage_key: &[u8],
+    row: &StoredRecord,
+) -> bool {
     // This table encrypts its own values, with earlier barrier keys.
     if T::ID == RootKeysBefore::ID && barrier.open(storage_key, &row.value).is_err() {
         return false;
     }
 
-    strip_table_prefix::<T>(storage_key)
-        .and_then(T::read_key)
+    KeyParts::parse(storage_key)
+        .and_then(|parts| read_key_in::<T>(parts.namespace, storage_key))
         .is_some_and(|key| decode_row::<T>(barrier, key, storage_key, row).is_ok())
 }
 

@@ -3,13 +3,18 @@
 use bytes::Bytes;
 use zeroize::Zeroizing;
 
-use super::row_check::CheckedTable;
+use super::catalog::{CatalogedTable, SharedTable};
+use crate::types::NamespaceId;
 
 /// The first byte of every application-layer key.
 pub const TAG: u8 = 0x02;
 
+/// Takes the place of the table ID in a scoped row outside the root namespace. The namespace's ID and
+/// the table ID follow it.
+const SCOPED: u8 = 0xf0;
+
 /// The schema of a table. Each implementation is an empty type.
-pub trait Table: CheckedTable {
+pub trait Table: CatalogedTable {
     /// The second byte of the table's keys. Never reused, even after a table is removed.
     const ID: u8;
     /// The table's name, for error messages.
@@ -48,18 +53,75 @@ pub struct Row<T: Table> {
     pub mod_revision: u64,
 }
 
-/// Returns the storage key of a row.
-pub fn key_of<T: Table>(key: &T::Key) -> Bytes {
+/// The parts of a storage key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyParts<'a> {
+    /// The namespace of a scoped row. For a shared table, it is always the root.
+    pub namespace: NamespaceId,
+    /// The table's ID.
+    pub table: u8,
+    /// The key as its table encodes it.
+    pub key: &'a [u8],
+}
+
+impl<'a> KeyParts<'a> {
+    /// Splits a storage key. Returns `None` unless it belongs to the application layer.
+    pub fn parse(storage_key: &'a [u8]) -> Option<Self> {
+        let (namespace, rest) = match storage_key {
+            [TAG, SCOPED, rest @ ..] => {
+                let (id, rest) = rest.split_at_checked(NamespaceId::BYTES)?;
+                (NamespaceId::from_slice(id)?, rest)
+            }
+            [TAG, rest @ ..] => (NamespaceId::ROOT, rest),
+            _ => return None,
+        };
+
+        let (&table, key) = rest.split_first()?;
+        Some(Self {
+            namespace,
+            table,
+            key,
+        })
+    }
+}
+
+/// Returns the storage key of a row in a shared table. For a scoped table, see [`super::View::key_of`].
+pub fn key_of<T: SharedTable>(key: &T::Key) -> Bytes {
+    key_in::<T>(NamespaceId::ROOT, key)
+}
+
+/// Returns the storage key of a row, as `namespace` sees the table.
+pub(crate) fn key_in<T: Table>(namespace: NamespaceId, key: &T::Key) -> Bytes {
     // Enough for most keys, so that the buffer does not have to grow.
     let mut out = Vec::with_capacity(64);
-    append_key::<T>(key, &mut out);
+    append_key::<T>(namespace, key, &mut out);
     out.into()
 }
 
 /// Appends a row's storage key to `out`.
-pub(super) fn append_key<T: Table>(key: &T::Key, out: &mut Vec<u8>) {
-    out.extend([TAG, T::ID]);
+pub(super) fn append_key<T: Table>(namespace: NamespaceId, key: &T::Key, out: &mut Vec<u8>) {
+    append_table_prefix::<T>(namespace, out);
     T::write_key(key, out);
+}
+
+fn append_table_prefix<T: Table>(namespace: NamespaceId, out: &mut Vec<u8>) {
+    const { assert!(T::ID != SCOPED, "this table ID is reserved") };
+
+    out.push(TAG);
+    if !owner::<T>(namespace).is_root() {
+        out.push(SCOPED);
+        out.extend_from_slice(namespace.as_bytes());
+    }
+    out.push(T::ID);
+}
+
+/// Returns the namespace whose copy of the table is used in `namespace`.
+pub(crate) fn owner<T: Table>(namespace: NamespaceId) -> NamespaceId {
+    if T::IS_SCOPED {
+        namespace
+    } else {
+        NamespaceId::ROOT
+    }
 }
 
 /// Returns the associated data that binds a value's ciphertext to its location.
@@ -73,8 +135,29 @@ pub(super) fn associated_data<T: Table>(key: &[u8]) -> &[u8] {
 
 /// Returns the start and end of the range of the table's keys that begin with `prefix`. The prefix
 /// excludes the tag and table ID.
-pub fn range_of<T: Table>(prefix: &[u8]) -> (Bytes, Bytes) {
-    let start = [&[TAG, T::ID], prefix].concat();
+pub fn range_of<T: SharedTable>(prefix: &[u8]) -> (Bytes, Bytes) {
+    range_in::<T>(NamespaceId::ROOT, prefix)
+}
+
+/// Like [`range_of`], as `namespace` sees the table.
+pub(super) fn range_in<T: Table>(namespace: NamespaceId, prefix: &[u8]) -> (Bytes, Bytes) {
+    let mut start = Vec::with_capacity(3 + NamespaceId::BYTES + prefix.len());
+    append_table_prefix::<T>(namespace, &mut start);
+    start.extend_from_slice(prefix);
+    prefix_range(start)
+}
+
+/// Returns the range of all of a namespace's scoped rows. The root has no rows in its range.
+pub fn scoped_range(namespace: NamespaceId) -> (Bytes, Bytes) {
+    prefix_range([&[TAG, SCOPED][..], namespace.as_bytes()].concat())
+}
+
+/// Returns whether a range can include a scoped row outside the root namespace.
+pub(super) fn overlaps_scoped_rows(start: &[u8], end: &[u8]) -> bool {
+    start < &[TAG, SCOPED + 1][..] && &[TAG, SCOPED][..] < end
+}
+
+fn prefix_range(start: Vec<u8>) -> (Bytes, Bytes) {
     let end = after_prefix(&start);
     (start.into(), end.into())
 }
@@ -93,8 +176,15 @@ fn after_prefix(prefix: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the key without its tag and table ID, or `None` if it belongs to another table.
-pub(crate) fn strip_table_prefix<T: Table>(key: &[u8]) -> Option<&[u8]> {
+pub(crate) fn strip_table_prefix<T: SharedTable>(key: &[u8]) -> Option<&[u8]> {
     key.strip_prefix(&[TAG, T::ID])
+}
+
+/// Decodes a storage key. Returns `None` if it belongs to another table or namespace.
+pub(super) fn read_key_in<T: Table>(namespace: NamespaceId, storage_key: &[u8]) -> Option<T::Key> {
+    KeyParts::parse(storage_key)
+        .filter(|parts| parts.table == T::ID && parts.namespace == owner::<T>(namespace))
+        .and_then(|parts| T::read_key(parts.key))
 }
 
 /// Returns whether this build can read a record format.

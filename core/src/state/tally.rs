@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{Credentials, Leases, Tokens, key_of};
 use crate::{
     barrier::{NameChain, TokenHash},
-    types::Path,
+    types::{Namespace, Path},
 };
 
 /// The leases and tokens that a transaction creates and removes.
@@ -31,7 +31,7 @@ pub(crate) struct RemovedRecord {
 pub(crate) enum CountedPath {
     Chain(NameChain),
     /// A plaintext path, which is hashed only if a quota exists.
-    Path(Path),
+    Path(Namespace, Path),
 }
 
 impl Tally {
@@ -53,8 +53,14 @@ impl Tally {
     }
 
     /// Records the removal of a token that `path` issued at revision `created`.
-    pub(crate) fn record_token_removal(&mut self, hash: &TokenHash, path: Path, created: u64) {
-        let location = CountedPath::Path(path);
+    pub(crate) fn record_token_removal(
+        &mut self,
+        hash: &TokenHash,
+        namespace: Namespace,
+        path: Path,
+        created: u64,
+    ) {
+        let location = CountedPath::Path(namespace, path);
         self.removed
             .insert(key_of::<Tokens>(hash), RemovedRecord { location, created });
     }

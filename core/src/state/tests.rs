@@ -24,10 +24,15 @@ use crate::{
     testing::{MemoryStore, TestRandom},
     token::ShareKind,
     types::{
-        Accessor, Cidrs, DisplayName, EntityId, Expiry, LeaseId, Meta, MountId, Path, PolicyName,
-        PolicySet, RoleName, Secret, Ttl, UnixMillis, limits::TTL_SECONDS_MAX,
+        Accessor, Cidrs, DisplayName, EntityId, Expiry, LeaseId, Meta, MountId, Namespace, Path,
+        PolicyName, PolicySet, RoleName, Secret, Ttl, UnixMillis, limits::TTL_SECONDS_MAX,
     },
 };
+
+/// Returns a row's key in the root namespace, also for a scoped table.
+fn key_of<T: Table>(key: &T::Key) -> Bytes {
+    table::key_in::<T>(Namespace::ROOT.id(), key)
+}
 
 /// A fake random source that returns only sevens, for reproducible bytes.
 struct Sevens;
@@ -54,15 +59,20 @@ fn barrier() -> Barrier {
 fn round_trip<T: Table>(key: &T::Key, value: &T::Value) -> Row<T> {
     let (mut store, barrier) = (MemoryStore::default(), barrier());
     let mut txn = Txn::default();
-    txn.insert::<T>(&barrier, key, value, &mut TestRandom::new(2))
-        .unwrap();
+    txn.insert_in::<T>(
+        &View::root(&store, &barrier),
+        key,
+        value,
+        &mut TestRandom::new(2),
+    )
+    .unwrap();
     store.commit(txn.into_ops());
     let raw = key_of::<T>(key);
     assert_eq!(raw[..2], [TAG, T::ID]);
-    let (start, end) = range_of::<T>(&[]);
+    let (start, end) = View::root(&store, &barrier).range_of::<T>(&[]);
     assert!(start <= raw && raw < end);
 
-    let view = View::new(&store, &barrier);
+    let view = View::root(&store, &barrier);
     let mut rows = view.scan::<T>((start, end), 10).unwrap();
     assert_eq!(rows.len(), 1);
     let scanned = rows.remove(0);
@@ -111,6 +121,7 @@ prop_compose! {
         batch in prop::option::of(batch_owner()),
     ) -> LeaseRecord {
         LeaseRecord {
+            namespace: Namespace::ROOT,
             id: LeaseId::issue(Path::parse(&path).unwrap(), &mut TestRandom::new(seed)),
             payload: Secret::new(payload),
             token,
@@ -135,7 +146,8 @@ prop_compose! {
     ) -> BatchOwner {
         let display_name = DisplayName::for_token("n").unwrap();
         let role = role.map(|role| RoleName::parse(&role).unwrap());
-        BatchOwner { parent, path, display_name, expires, created_revision, role, entity: None }
+        BatchOwner {
+            namespace: Namespace::ROOT, parent, path, display_name, expires, created_revision, role, entity: None }
     }
 }
 
@@ -158,6 +170,7 @@ prop_compose! {
         login in prop::option::of((any::<[u8; 16]>(), ".{0,20}", any::<Vec<u8>>())),
     ) -> TokenRecord {
         TokenRecord {
+            namespace: Namespace::ROOT,
             accessor: Some(Accessor::issue(&mut TestRandom::new(seed))),
             creators: vec![crate::types::EntityId::issue(&mut TestRandom::new(seed)); (seed % 3) as usize],
             ancestors,
@@ -445,7 +458,7 @@ fn value_moved_to_another_key_fails_to_decrypt() {
     store.tamper(raw_b, at_a.clone());
     // Also move a value to the same hash in another table.
     store.tamper(key_of::<OrphanMarkers>(&a), at_a);
-    let view = View::new(&store, &barrier);
+    let view = View::root(&store, &barrier);
     let forged = |result: Result<bool, ReadError>| {
         matches!(
             result,
@@ -474,7 +487,7 @@ fn read_set_includes_absent_keys_and_ranges() {
     }
     store.commit(txn.into_ops());
 
-    let view = View::new(&store, &barrier);
+    let view = View::root(&store, &barrier);
     assert!(view.get::<Tokens>(&hash(1)).unwrap().is_none());
     let range = || range_of::<TokenChildren>(hash(9).as_bytes());
     assert_eq!(view.scan::<TokenChildren>(range(), 2).unwrap().len(), 2);
@@ -522,6 +535,7 @@ fn no_canary_is_stored_in_plaintext() {
     let accessor = Accessor::issue(&mut random);
     let id = crate::types::TokenId::custom("canary-id-canary").unwrap();
     let record = TokenRecord {
+        namespace: Namespace::ROOT,
         accessor: Some(accessor.clone()),
         ancestors: vec![],
         policies: PolicySet::parse(["canary-policy"]).unwrap(),
@@ -552,10 +566,11 @@ fn no_canary_is_stored_in_plaintext() {
         accessor: accessor.clone(),
         token,
     };
-    txn.insert::<Accessors>(&barrier, &hash, &row, &mut random)
+    txn.insert_in::<Accessors>(&View::root(&store, &barrier), &hash, &row, &mut random)
         .unwrap();
     let path = Path::parse("canary/db").unwrap();
     let lease = LeaseRecord {
+        namespace: Namespace::ROOT,
         id: LeaseId::issue(path, &mut random),
         payload: Secret::new(b"canary".to_vec()),
         token,
@@ -568,7 +583,7 @@ fn no_canary_is_stored_in_plaintext() {
         batch: None,
         credential: None,
     };
-    let key = barrier.name_chain(lease.id.segments());
+    let key = barrier.name_chain(&Namespace::ROOT, lease.id.segments());
     let due = Due {
         at: lease.expires,
         kind: DueKind::Lease(key.clone()),
@@ -600,6 +615,7 @@ fn no_canary_is_stored_in_plaintext() {
 fn stored_encoding_is_stable() {
     let hash = |byte| TokenHash::from_slice(&[byte; 32]).unwrap();
     let record = TokenRecord {
+        namespace: Namespace::ROOT,
         accessor: Accessor::parse("ABCDEFGHIJKLMNOPQRSTUVWX"),
         ancestors: vec![hash(1)],
         policies: PolicySet::parse(["a", "b"]).unwrap(),
@@ -729,6 +745,7 @@ fn stored_encoding_is_stable() {
 
     let chain = NameChain::from_slice(&[[7; 16], [8; 16]].concat()).unwrap();
     let lease = LeaseRecord {
+        namespace: Namespace::ROOT,
         id: LeaseId::from_parts(Path::parse("a/b").unwrap(), "ABCDEFGHIJKLMNOPQRSTUVWX").unwrap(),
         payload: Secret::new(vec![1, 2]),
         token: hash(3),

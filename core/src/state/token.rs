@@ -17,8 +17,8 @@ use super::table::{FORMAT, Table, known_format};
 use crate::{
     barrier::TokenHash,
     types::{
-        Accessor, Cidrs, DisplayName, EntityId, Expiry, Meta, MountId, PolicySet, RoleName, Secret,
-        Ttl, UnixMillis,
+        Accessor, Cidrs, DisplayName, EntityId, Expiry, Meta, MountId, Namespace, PolicySet,
+        RoleName, Secret, Ttl, UnixMillis,
     },
 };
 
@@ -28,6 +28,8 @@ pub enum Tokens {}
 /// A token's properties. Only its remaining uses and its expiry change after creation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenRecord {
+    /// The namespace of the token, and of its policies, source path, role and entity.
+    pub namespace: Namespace,
     /// The token's accessor. `None` for a batch token, whose record is not stored.
     pub accessor: Option<Accessor>,
     /// Hashes of the ancestors, oldest first and the parent last. Empty for an orphan.
@@ -120,6 +122,7 @@ impl Table for Tokens {
         };
 
         let plain = proto::Token {
+            namespace: value.namespace.to_proto(),
             format: FORMAT,
             accessor: value
                 .accessor
@@ -168,6 +171,7 @@ impl Table for Tokens {
         let ttl = |seconds: Option<u64>| seconds.map(Ttl::from_seconds).transpose().ok();
 
         Some(TokenRecord {
+            namespace: Namespace::from_proto(plain.namespace.as_ref())?,
             accessor: Some(Accessor::parse(&plain.accessor)?),
             ancestors: plain
                 .ancestors

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::{
-    Event, EventKind, EventSubject, Events, Row, SecretEvent, SecretEvents, TAG, Table, Tally,
-    Urgency, key_of,
+    Event, EventKind, EventSubject, Events, Row, SecretEvent, SecretEvents, SharedTable, TAG,
+    Table, Tally, Urgency, View, key_of,
 };
 use crate::{
     barrier::{Barrier, BarrierError},
@@ -56,18 +56,18 @@ pub struct Txn {
 
 impl Txn {
     /// Creates a row. An existing row is replaced and gets a new create revision.
-    pub fn insert<T: Table>(
+    pub fn insert<T: SharedTable>(
         &mut self,
         barrier: &Barrier,
         key: &T::Key,
         value: &T::Value,
         random: &mut dyn Random,
     ) -> Result<(), BarrierError> {
-        self.put::<T>(barrier, key, value, None, random)
+        self.put::<T>(barrier, key_of::<T>(key), value, None, random)
     }
 
     /// Replaces a row that was read, preserving its create revision.
-    pub fn update<T: Table>(
+    pub fn update<T: SharedTable>(
         &mut self,
         barrier: &Barrier,
         row: &Row<T>,
@@ -75,22 +75,64 @@ impl Txn {
     ) -> Result<(), BarrierError> {
         self.put::<T>(
             barrier,
-            &row.key,
+            key_of::<T>(&row.key),
             &row.value,
             Some(row.create_revision),
             random,
         )
     }
 
+    /// Like [`Self::insert`], in the view's namespace.
+    pub fn insert_in<T: Table>(
+        &mut self,
+        view: &View<'_>,
+        key: &T::Key,
+        value: &T::Value,
+        random: &mut dyn Random,
+    ) -> Result<(), BarrierError> {
+        self.put::<T>(view.barrier(), view.key_of::<T>(key), value, None, random)
+    }
+
+    /// Like [`Self::update`], in the view's namespace.
+    pub fn update_in<T: Table>(
+        &mut self,
+        view: &View<'_>,
+        row: &Row<T>,
+        random: &mut dyn Random,
+    ) -> Result<(), BarrierError> {
+        let key = view.key_of::<T>(&row.key);
+        self.put::<T>(
+            view.barrier(),
+            key,
+            &row.value,
+            Some(row.create_revision),
+            random,
+        )
+    }
+
+    /// Creates or replaces a row of an unencrypted table, in the view's namespace.
+    pub fn insert_plain_in<T: Table>(&mut self, view: &View<'_>, key: &T::Key, value: &T::Value) {
+        const { assert!(!T::ENCRYPTED, "plain rows require an unencrypted table") };
+        self.ops.push(Op::Put {
+            key: view.key_of::<T>(key),
+            value: Bytes::copy_from_slice(&T::encode(value)),
+            create_revision: None,
+        });
+    }
+
+    /// Like [`Self::delete`], in the view's namespace.
+    pub fn delete_in<T: Table>(&mut self, view: &View<'_>, key: &T::Key) {
+        self.ops.push(Op::Delete(view.key_of::<T>(key)));
+    }
+
     fn put<T: Table>(
         &mut self,
         barrier: &Barrier,
-        key: &T::Key,
+        key: Bytes,
         value: &T::Value,
         create_revision: Option<u64>,
         random: &mut dyn Random,
     ) -> Result<(), BarrierError> {
-        let key = key_of::<T>(key);
         let plain = T::encode(value);
         let value = if T::ENCRYPTED {
             barrier.seal(&key, &plain, random)?.into()
@@ -107,7 +149,7 @@ impl Txn {
 
     /// Creates or replaces a row of an unencrypted table, for use when no barrier is available.
     /// Fails for encrypted tables.
-    pub fn insert_plain<T: Table>(
+    pub fn insert_plain<T: SharedTable>(
         &mut self,
         key: &T::Key,
         value: &T::Value,
@@ -125,7 +167,7 @@ impl Txn {
     }
 
     /// Creates a row without a value in an unencrypted table.
-    pub fn insert_key<T: Table<Value = ()>>(&mut self, key: &T::Key) {
+    pub fn insert_key<T: SharedTable<Value = ()>>(&mut self, key: &T::Key) {
         const { assert!(!T::ENCRYPTED, "key-only rows require an unencrypted table") };
         self.ops.push(Op::Put {
             key: key_of::<T>(key),
@@ -135,7 +177,7 @@ impl Txn {
     }
 
     /// Deletes a row, if it exists.
-    pub fn delete<T: Table>(&mut self, key: &T::Key) {
+    pub fn delete<T: SharedTable>(&mut self, key: &T::Key) {
         self.ops.push(Op::Delete(key_of::<T>(key)));
     }
 

@@ -1,7 +1,7 @@
 //! Decides which transactions may use the capacity that the active node reserves for revocations
 //! and renewals.
 
-use super::{Op, Policies, TAG, Table, Txn};
+use super::{KeyParts, Op, Policies, Table, Txn};
 
 /// A larger policy is an ordinary write, so that a few of them cannot fill the reserve.
 const URGENT_POLICY_BYTES_MAX: usize = 16 << 10;
@@ -33,7 +33,9 @@ impl Txn {
     /// a policy.
     pub fn urgency(&self) -> Urgency {
         let changes_policy = |op: &Op| match op {
-            Op::Put { key, .. } | Op::Delete(key) => key.starts_with(&[TAG, Policies::ID]),
+            Op::Put { key, .. } | Op::Delete(key) => {
+                KeyParts::parse(key).is_some_and(|key| key.table == Policies::ID)
+            }
             Op::PutAtRevision { .. } | Op::DeleteRange(..) => false,
         };
         if self.ops().iter().any(changes_policy) && self.size_bytes() <= URGENT_POLICY_BYTES_MAX {

@@ -4,6 +4,7 @@
 
 use std::{
     cell::RefCell,
+    ops::Deref,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -13,13 +14,13 @@ use std::{
 use bytes::Bytes;
 
 use super::{
-    Dependencies, Row, Store, StoreError, StoredRecord, Table, key_of,
+    Dependencies, Row, SharedTable, Store, StoreError, StoredRecord, Table, key_of,
     read_set::{ReadLog, ReadMark, ViewReadSet},
-    table::{associated_data, strip_table_prefix},
+    table::{associated_data, key_in, range_in, read_key_in},
 };
 use crate::{
-    barrier::{Barrier, BarrierError},
-    types::UnixMillis,
+    barrier::{Barrier, BarrierError, NameChain},
+    types::{Namespace, UnixMillis},
 };
 
 /// An error from reading a row.
@@ -56,23 +57,48 @@ impl PartialEq for ViewId {
     }
 }
 
-/// A snapshot of the state at one revision, read through the barrier.
+/// A view's own read set, or that of the view which it was derived from.
+enum Reads<'a> {
+    Own(RefCell<ReadLog>),
+    Shared(&'a RefCell<ReadLog>),
+}
+
+impl Deref for Reads<'_> {
+    type Target = RefCell<ReadLog>;
+
+    fn deref(&self) -> &RefCell<ReadLog> {
+        match self {
+            Self::Own(reads) => reads,
+            Self::Shared(reads) => reads,
+        }
+    }
+}
+
+/// A snapshot of the state at one revision, read through the barrier. Of the scoped tables, it has
+/// only one namespace's rows.
 pub struct View<'a> {
     store: &'a dyn Store,
     barrier: &'a Barrier,
-    reads: RefCell<ReadLog>,
+    namespace: Namespace,
+    reads: Reads<'a>,
     id: ViewId,
     /// The latest expiry time that this view or a fork found to have passed, in milliseconds.
     passed_expiry: Arc<AtomicU64>,
 }
 
 impl<'a> View<'a> {
-    /// Creates a view of the snapshot `store`.
-    pub fn new(store: &'a dyn Store, barrier: &'a Barrier) -> Self {
+    /// Creates a view of the snapshot `store` in the root namespace.
+    pub fn root(store: &'a dyn Store, barrier: &'a Barrier) -> Self {
+        Self::new(store, barrier, Namespace::ROOT)
+    }
+
+    /// Creates a view of the snapshot `store` in `namespace`.
+    pub fn new(store: &'a dyn Store, barrier: &'a Barrier, namespace: Namespace) -> Self {
         Self {
             store,
             barrier,
-            reads: RefCell::new(ReadLog::new()),
+            namespace,
+            reads: Reads::Own(RefCell::new(ReadLog::new())),
             id: ViewId(Arc::new(())),
             passed_expiry: Arc::default(),
         }
@@ -83,8 +109,40 @@ impl<'a> View<'a> {
     pub fn fork(&self) -> View<'a> {
         View {
             passed_expiry: Arc::clone(&self.passed_expiry),
-            ..View::new(self.store, self.barrier)
+            ..View::new(self.store, self.barrier, self.namespace.clone())
         }
+    }
+
+    /// Returns this view in another namespace. The two share their read set and their identity.
+    pub fn in_namespace(&self, namespace: &Namespace) -> View<'_> {
+        View {
+            store: self.store,
+            barrier: self.barrier,
+            namespace: namespace.clone(),
+            reads: Reads::Shared(&self.reads),
+            id: self.id.clone(),
+            passed_expiry: Arc::clone(&self.passed_expiry),
+        }
+    }
+
+    /// Returns the view's namespace.
+    pub fn namespace(&self) -> &Namespace {
+        &self.namespace
+    }
+
+    /// Returns the stored form of a path in the view's namespace.
+    pub fn name_chain<'n>(&self, names: impl Iterator<Item = &'n str>) -> NameChain {
+        self.barrier.name_chain(&self.namespace, names)
+    }
+
+    /// Returns the storage key of a row in the view's namespace.
+    pub fn key_of<T: Table>(&self, key: &T::Key) -> Bytes {
+        key_in::<T>(self.namespace.id(), key)
+    }
+
+    /// Like [`super::range_of`], in the view's namespace.
+    pub fn range_of<T: Table>(&self, prefix: &[u8]) -> (Bytes, Bytes) {
+        range_in::<T>(self.namespace.id(), prefix)
     }
 
     /// Returns this view's identity, which differs even between views of the same state.
@@ -185,7 +243,7 @@ impl<'a> View<'a> {
     /// Reads one row and adds its key to the read set.
     pub fn get<T: Table>(&self, key: &T::Key) -> Result<Option<Row<T>>, ReadError> {
         let mut reads = self.reads.borrow_mut();
-        let storage_key = reads.add::<T>(key);
+        let storage_key = reads.add::<T>(self.namespace.id(), key);
         let stored = self.store.get(storage_key)?;
         stored
             .map(|stored| decode_row(self.barrier, key.clone(), storage_key, &stored))
@@ -195,7 +253,7 @@ impl<'a> View<'a> {
     /// Like [`Self::get`], but returns the row as it is stored.
     pub fn get_stored<T: Table>(&self, key: &T::Key) -> Result<Option<StoredRecord>, ReadError> {
         let mut reads = self.reads.borrow_mut();
-        Ok(self.store.get(reads.add::<T>(key))?)
+        Ok(self.store.get(reads.add::<T>(self.namespace.id(), key))?)
     }
 
     /// Decrypts and decodes the result of [`Self::get_stored`].
@@ -204,13 +262,13 @@ impl<'a> View<'a> {
         key: &T::Key,
         stored: &StoredRecord,
     ) -> Result<T::Value, ReadError> {
-        let row = decode_row::<T>(self.barrier, key.clone(), &key_of::<T>(key), stored)?;
+        let row = decode_row::<T>(self.barrier, key.clone(), &self.key_of::<T>(key), stored)?;
         Ok(row.value)
     }
 
     /// Reads one row without adding it to the read set. Use it where a stale value is harmless.
     pub fn peek_row<T: Table>(&self, key: &T::Key) -> Result<Option<Row<T>>, ReadError> {
-        let storage_key = key_of::<T>(key);
+        let storage_key = self.key_of::<T>(key);
         let stored = self.store.get(&storage_key)?;
         stored
             .map(|stored| decode_row(self.barrier, key.clone(), &storage_key, &stored))
@@ -221,19 +279,21 @@ impl<'a> View<'a> {
     /// to the read set. The value is not read, which suits data cached by revision.
     pub fn mod_revision<T: Table>(&self, key: &T::Key) -> Result<Option<u64>, ReadError> {
         let mut reads = self.reads.borrow_mut();
-        Ok(self.store.mod_revision(reads.add::<T>(key))?)
+        Ok(self
+            .store
+            .mod_revision(reads.add::<T>(self.namespace.id(), key))?)
     }
 
     /// Like [`Self::mod_revision`], but does not add to the read set. Use it when any change to
     /// this row also changes another row that is in the read set.
     pub fn peek_revision<T: Table>(&self, key: &T::Key) -> Result<Option<u64>, ReadError> {
-        Ok(self.store.mod_revision(&key_of::<T>(key))?)
+        Ok(self.store.mod_revision(&self.key_of::<T>(key))?)
     }
 
     /// Adds a row to the read set without reading it. Use it when the caller relies on an in-memory
     /// copy of the row, or already knows whether the row exists.
     pub fn depend_on<T: Table>(&self, key: &T::Key) {
-        self.reads.borrow_mut().add::<T>(key);
+        self.reads.borrow_mut().add::<T>(self.namespace.id(), key);
     }
 
     /// Like [`Self::depend_on`], for a raw storage key.
@@ -269,7 +329,7 @@ impl<'a> View<'a> {
         };
         let rest = self
             .store
-            .scan(&successor(&key_of::<T>(&last.key)), &end, 1)?;
+            .scan(&successor(&self.key_of::<T>(&last.key)), &end, 1)?;
         Ok((!rest.is_empty()).then(|| last.key.clone()))
     }
 
@@ -292,7 +352,7 @@ impl<'a> View<'a> {
     ) -> Result<Vec<(T::Key, usize)>, ReadError> {
         let found = self.store.scan(&start, &end, limit)?;
         let size = |(storage_key, stored): (Bytes, StoredRecord)| {
-            let key = strip_table_prefix::<T>(&storage_key).and_then(T::read_key)?;
+            let key = read_key_in::<T>(self.namespace.id(), &storage_key)?;
             Some((key, storage_key.len() + stored.value.len()))
         };
         found
@@ -310,7 +370,7 @@ impl<'a> View<'a> {
     ) -> Result<Vec<(T::Key, u64)>, ReadError> {
         let found = self.store.scan(&start, &end, limit)?;
         let key_and_revision = |(storage_key, stored): (Bytes, StoredRecord)| {
-            let key = strip_table_prefix::<T>(&storage_key).and_then(T::read_key)?;
+            let key = read_key_in::<T>(self.namespace.id(), &storage_key)?;
             Some((key, stored.create_revision))
         };
         found
@@ -325,9 +385,7 @@ impl<'a> View<'a> {
     ) -> Result<Vec<Row<T>>, ReadError> {
         let malformed = || ReadError::Malformed { table: T::NAME };
         let row = |(storage_key, stored): (Bytes, StoredRecord)| {
-            let key = strip_table_prefix::<T>(&storage_key)
-                .and_then(T::read_key)
-                .ok_or_else(malformed)?;
+            let key = read_key_in::<T>(self.namespace.id(), &storage_key).ok_or_else(malformed)?;
             decode_row(self.barrier, key, &storage_key, &stored)
         };
         found.into_iter().map(row).collect()
@@ -367,7 +425,7 @@ pub(super) fn decode_row<T: Table>(
 }
 
 /// Reads a row of an unencrypted table. These are the only rows that a sealed node can read.
-pub fn read_plain<T: Table>(
+pub fn read_plain<T: SharedTable>(
     store: &dyn Store,
     key: &T::Key,
 ) -> Result<Option<T::Value>, ReadError> {

@@ -7,9 +7,9 @@
 
 use super::{
     Accessors, BackendRows, BatchLeases, CleanupQueue, CredentialQueue, Credentials,
-    CubbyholeSecrets, Cubbyholes, Dedupes, Entities, EntityKeys, Events, KvDeletions, KvMetadatas,
-    KvVersions, LeaseQuotaCreations, LeaseQuotaRemovals, Leases, LeasesByToken, Op,
-    OrphansByCreator, RowCounts, SecretEvents, SecretNames, Secrets, TAG, Table, TimeIndex,
+    CubbyholeSecrets, Cubbyholes, Dedupes, Entities, EntityKeys, Events, KeyParts, KvDeletions,
+    KvMetadatas, KvVersions, LeaseQuotaCreations, LeaseQuotaRemovals, Leases, LeasesByToken, Op,
+    OrphansByCreator, RowCounts, SecretEvents, SecretNames, Secrets, Table, TimeIndex,
     TokenChildren, TokenLeases, Tokens, Txn,
 };
 
@@ -51,7 +51,7 @@ impl Txn {
     pub fn is_readable_before_commit(&self) -> bool {
         self.ops().iter().all(|op| match op {
             Op::Put { key, .. } | Op::Delete(key) | Op::PutAtRevision { prefix: key, .. } => {
-                matches!(key[..], [TAG, table, ..] if READABLE_BEFORE_COMMIT.contains(&table))
+                KeyParts::parse(key).is_some_and(|key| READABLE_BEFORE_COMMIT.contains(&key.table))
             }
             Op::DeleteRange(..) => false,
         })
@@ -86,13 +86,16 @@ mod tests {
 
     #[test]
     fn one_write_hides_the_whole_transaction() {
+        let mut cluster = crate::token::tests::TestCluster::new(1);
+        cluster.namespace = cluster.create_namespace("shop");
+
         let mut txn = Txn::default();
-        txn.delete::<RowCounts>(&Entities::ID);
+        txn.delete_in::<RowCounts>(&cluster.view(), &Entities::ID);
         assert!(txn.is_readable_before_commit());
         let mut with_range = txn.clone();
         with_range.delete_range(range_of::<Secrets>(&[]));
         assert!(!with_range.is_readable_before_commit());
-        txn.delete::<Mounts>(&());
+        txn.delete_in::<Mounts>(&cluster.view(), &());
         assert!(!txn.is_readable_before_commit());
     }
 }

@@ -20,7 +20,8 @@ use crate::{
         meta_entries,
     },
     types::{
-        BATCH_SEALED_BYTES_MAX, Cidrs, DisplayName, Expiry, PolicySet, TokenId, Ttl, UnixMillis,
+        BATCH_SEALED_BYTES_MAX, Cidrs, DisplayName, Expiry, Namespace, PolicySet, TokenId, Ttl,
+        UnixMillis,
     },
 };
 
@@ -93,6 +94,7 @@ pub(super) fn open(context: Context<'_>, id: &TokenId) -> Result<Option<TokenEnt
 /// Returns the details needed to validate a batch token without the token itself.
 pub(crate) fn to_owner(entry: &TokenEntry) -> BatchOwner {
     BatchOwner {
+        namespace: entry.record.namespace.clone(),
         parent: entry.ancestors.last().copied(),
         path: entry.record.path.clone(),
         display_name: entry.record.display_name.clone(),
@@ -123,7 +125,10 @@ pub(super) fn validate(
     context: Context<'_>,
     batch: &BatchOwner,
 ) -> Result<Option<ValidAncestry>, TokenError> {
-    let hashes = context.view.barrier().name_chain(batch.path.split('/'));
+    let hashes = context
+        .view
+        .barrier()
+        .name_chain(&batch.namespace, batch.path.split('/'));
     // No renewal can extend this expiry time, so it is never pending. The second check only makes a
     // transaction depend on it.
     if batch.expires <= context.now
@@ -153,6 +158,7 @@ pub(super) fn validate(
 
 fn encode(record: &TokenRecord, created_revision: u64) -> proto::BatchToken {
     proto::BatchToken {
+        namespace: record.namespace.to_proto(),
         format: FORMAT,
         parent: record.ancestors.last().map(|hash| hash.as_bytes().to_vec()),
         policies: record
@@ -181,6 +187,7 @@ fn decode(bytes: &[u8]) -> Option<(TokenRecord, u64)> {
     let parent: Option<TokenHash> = decode_parent(plain.parent.as_deref())?;
 
     let record = TokenRecord {
+        namespace: Namespace::from_proto(plain.namespace.as_ref())?,
         accessor: None,
         ancestors: parent.into_iter().collect(),
         // A batch token is never a root token, however it was produced.
@@ -217,6 +224,7 @@ mod tests {
     fn batch_token_encoding_is_stable() {
         let hash = TokenHash::from_slice(&[1; 32]).unwrap();
         let record = TokenRecord {
+            namespace: Namespace::ROOT,
             accessor: None,
             ancestors: vec![hash],
             policies: PolicySet::parse(["a"]).unwrap(),

@@ -28,8 +28,8 @@ use crate::{
         TokenLeases, TokenRecord, TokenRoleRecord, Tokens, Txn,
     },
     types::{
-        Accessor, Cidrs, DisplayName, Expiry, Meta, PolicyName, PolicySet, PolicySetError, TokenId,
-        TtlRequest,
+        Accessor, Cidrs, DisplayName, Expiry, Meta, Namespace, PolicyName, PolicySet,
+        PolicySetError, TokenId, TtlRequest,
         limits::{DISPLAY_NAME_BYTES_MAX, POLICIES_MAX, TOKEN_ANCESTORS_MAX},
     },
 };
@@ -168,6 +168,7 @@ pub fn create(
     };
 
     let record = TokenRecord {
+        namespace: context.namespace().clone(),
         accessor: (kind == TokenType::Service).then(|| Accessor::issue(random)),
         ancestors: child_ancestors(parent, no_parent)?,
         policies,
@@ -202,6 +203,7 @@ pub fn create_root(
     random: &mut dyn Random,
 ) -> Result<Plan<CreatedToken>, TokenError> {
     let record = TokenRecord {
+        namespace: Namespace::ROOT,
         accessor: Some(Accessor::issue(random)),
         ancestors: Vec::new(),
         policies: PolicySet::root(),
@@ -392,7 +394,7 @@ pub(crate) fn plan_token(
     }
 
     let mut txn = Txn::default();
-    let lease = key_of_token_lease(barrier, &hash, &record.path);
+    let lease = key_of_token_lease(barrier, &hash, &record);
     quota::admit_token(context, &mut txn, &record.path, &lease)?;
 
     txn.insert::<Tokens>(barrier, &hash, &record, random)?;
@@ -402,7 +404,7 @@ pub(crate) fn plan_token(
             accessor,
             token: hash,
         };
-        txn.insert::<Accessors>(barrier, &key, &row, random)?;
+        txn.insert_in::<Accessors>(view, &key, &row, random)?;
     }
 
     txn.insert::<TokenLeases>(barrier, &lease, &hash, random)?;

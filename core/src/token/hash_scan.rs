@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::state::{Table, range_of, successor};
+use crate::state::{Table, View, successor};
 
 /// A page ends when its reads have taken this long.
 const PAGE_TIME_MAX: Duration = Duration::from_millis(100);
@@ -48,10 +48,14 @@ impl<'a> HashScan<'a> {
     }
 
     /// Calls `read` with the key range of the rest of the current slice.
-    pub(super) fn read<T: Table, R>(&mut self, read: impl FnOnce((Bytes, Bytes)) -> R) -> R {
-        let (mut start, end) = range_of::<T>(&[self.slice()]);
+    pub(super) fn read<T: Table, R>(
+        &mut self,
+        view: &View<'_>,
+        read: impl FnOnce((Bytes, Bytes)) -> R,
+    ) -> R {
+        let (mut start, end) = view.range_of::<T>(&[self.slice()]);
         if let Some(after) = &self.after {
-            start = successor(&range_of::<T>(after).0);
+            start = successor(&view.range_of::<T>(after).0);
         }
 
         let started = (self.stopwatch)();

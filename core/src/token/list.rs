@@ -77,8 +77,9 @@ pub fn list(
     while scan.can_read() && tokens.len() < limit && scanned < TOKENS_SCANNED_MAX {
         // Read no more rows than still fit, so that no scanned token is dropped from the page.
         let capacity = limit - tokens.len();
-        let found =
-            scan.read::<Accessors, _>(|range| context.view.scan::<Accessors>(range, capacity))?;
+        let found = scan.read::<Accessors, _>(context.view, |range| {
+            context.view.scan::<Accessors>(range, capacity)
+        })?;
 
         // These rows are small, so a short read has reached the end of its range.
         let last = found.last().filter(|_| found.len() == capacity);
@@ -128,8 +129,9 @@ pub(super) fn valid_entries(
     let (mut scanned, mut bytes) = (0, 0);
     while scan.can_read() && scanned < TOKENS_SCANNED_MAX && bytes < PAGE_BYTES_MAX {
         let capacity = TOKENS_SCANNED_MAX - scanned;
-        let rows =
-            scan.read::<Tokens, _>(|range| context.view.peek_sizes::<Tokens>(range, capacity))?;
+        let rows = scan.read::<Tokens, _>(context.view, |range| {
+            context.view.peek_sizes::<Tokens>(range, capacity)
+        })?;
 
         // Large rows shorten a read, so only an empty one has reached the end of its range.
         if rows.is_empty() {

@@ -130,7 +130,7 @@ impl<'a> AdmittedLogin<'a> {
     pub fn is_revoked_since(&self, revision: u64) -> Result<bool, ReadError> {
         let context = self.context;
         let source = source_path::for_login(context, self.path, self.alias)?;
-        let hashes = context.view.barrier().name_chain(source.split('/'));
+        let hashes = context.view.name_chain(source.split('/'));
 
         Ok(
             is_revoked_by_entity(context, Some(self.entity_id()), revision)
@@ -191,6 +191,7 @@ impl<'a> AdmittedLogin<'a> {
         let lifetime = initial_ttl(&bounds, kind, requested, context.now);
 
         let record = TokenRecord {
+            namespace: context.namespace().clone(),
             accessor: is_service.then(|| Accessor::issue(random)),
             ancestors: Vec::new(),
             policies,

@@ -104,7 +104,7 @@ use crate::{
     cache::Cache,
     policy::{FindName, RequestParameters},
     state::{Txn, View},
-    types::{Ttl, UnixMillis},
+    types::{Namespace, Ttl, UnixMillis},
 };
 
 /// The inputs against which a request is authorized and planned.
@@ -132,6 +132,31 @@ pub struct Context<'a> {
     /// The TTL of the wrapping token, if the response is to be wrapped. A policy may require
     /// wrapping.
     pub wrap_ttl: Option<Ttl>,
+}
+
+impl<'a> Context<'a> {
+    /// Returns the namespace in which paths and names are resolved.
+    pub fn namespace(&self) -> &'a Namespace {
+        self.view.namespace()
+    }
+
+    /// Runs `operation` in another namespace. Its reads enter this context's read set. This checks no
+    /// permission, so `namespace` must come from a record that the caller may use.
+    pub fn in_namespace<T>(
+        self,
+        namespace: &Namespace,
+        operation: impl FnOnce(Context<'_>) -> T,
+    ) -> T {
+        if namespace.id() == self.namespace().id() {
+            return operation(self);
+        }
+
+        let view = self.view.in_namespace(namespace);
+        operation(Context {
+            view: &view,
+            ..self
+        })
+    }
 }
 
 /// A transaction to commit, and the response to return once it has committed. The view holds its

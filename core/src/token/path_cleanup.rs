@@ -18,6 +18,7 @@ use crate::{
         CleanupQueue, CleanupTask, Row, TokenLeases, TokenPathTombstones, Tokens, Txn, key_of,
         range_of, successor,
     },
+    types::Namespace,
 };
 
 /// The number of tokens from which a path's share of all tokens is estimated.
@@ -146,7 +147,7 @@ struct CleanupStep<'a> {
     tombstone_revision: u64,
     limit: usize,
     /// Whether each source path that the step has seen is under `path`.
-    covered_paths: BTreeMap<String, bool>,
+    covered_paths: BTreeMap<(Namespace, String), bool>,
 }
 
 impl CleanupStep<'_> {
@@ -229,9 +230,13 @@ impl CleanupStep<'_> {
         }
 
         let barrier = self.context.view.barrier();
-        let source = self.covered_paths.entry(token.value.path.clone());
-        *source.or_insert_with_key(|source| {
-            barrier.name_chain(source.split('/')).starts_with(self.path)
+        let source = self
+            .covered_paths
+            .entry((token.value.namespace.clone(), token.value.path.clone()));
+        *source.or_insert_with_key(|(namespace, source)| {
+            barrier
+                .name_chain(namespace, source.split('/'))
+                .starts_with(self.path)
         })
     }
 

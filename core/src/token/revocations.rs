@@ -20,8 +20,8 @@ use crate::{
     barrier::{NameChain, TokenHash},
     shared_map::SharedMap,
     state::{
-        EntityTombstones, OrphanMarkers, PrefixTombstones, Store, StoreError, TAG, Table,
-        TokenPathTombstones, Tombstones, key_of, range_of,
+        EntityTombstones, OrphanMarkers, PrefixTombstones, SharedTable, Store, StoreError, TAG,
+        Table, TokenPathTombstones, Tombstones, key_of, range_of,
     },
     types::EntityId,
 };
@@ -275,7 +275,7 @@ fn last_path_revocation_key() -> Bytes {
 }
 
 /// Removes a table's entries from `start` (inclusive) to `end` (exclusive).
-fn remove_range<T: Table<Key: Ord + Hash>>(
+fn remove_range<T: SharedTable<Key: Ord + Hash>>(
     rows: &mut SharedMap<T::Key, u64>,
     start: &[u8],
     end: &[u8],

@@ -271,6 +271,7 @@ pub(super) fn emit_termination(
         return;
     };
     txn.emit(Event {
+        namespace: entry.record.namespace.clone(),
         kind,
         subject: EventSubject::Token(accessor),
         at: context.now,
@@ -347,12 +348,15 @@ pub(super) fn remove(
     created: u64,
 ) -> Result<(), TokenError> {
     let barrier = view.barrier();
-    quota::tally_token_removal(txn, hash, &record.path, created);
+    quota::tally_token_removal(txn, hash, record, created);
     txn.delete::<Tokens>(hash);
     queue_cubbyhole_cleanup(view, txn, hash)?;
-    txn.delete::<TokenLeases>(&key_of_token_lease(barrier, hash, &record.path));
+    txn.delete::<TokenLeases>(&key_of_token_lease(barrier, hash, record));
     if let Some(accessor) = &record.accessor {
-        txn.delete::<Accessors>(&barrier.accessor_hash(accessor));
+        txn.delete_in::<Accessors>(
+            &view.in_namespace(&record.namespace),
+            &barrier.accessor_hash(accessor),
+        );
     }
     if let Some(parent) = record.ancestors.last() {
         txn.delete::<TokenChildren>(&(*parent, *hash));

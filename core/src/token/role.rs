@@ -16,7 +16,7 @@ use crate::{
     random::Random,
     state::{
         ReadError, RoleTokenType, Row, RowCounts, Table, TokenRoleRecord, TokenRoles, Txn, View,
-        key_of, range_of, successor,
+        successor,
     },
     types::{
         AsWritten, Cidrs, PolicyName, RoleName, Ttl,
@@ -149,12 +149,12 @@ pub fn write_role(
             if rows >= TOKEN_ROLES_MAX {
                 return Err(TokenPrecondition::TooManyRoles.into());
             }
-            txn.insert_plain::<RowCounts>(&TokenRoles::ID, &(rows + 1))?;
-            txn.insert::<TokenRoles>(barrier, &key, &role, random)?;
+            txn.insert_plain_in::<RowCounts>(view, &TokenRoles::ID, &(rows + 1));
+            txn.insert_in::<TokenRoles>(view, &key, &role, random)?;
         }
         Some(row) => {
             let row = Row { value: role, ..row };
-            txn.update::<TokenRoles>(barrier, &row, random)?;
+            txn.update_in::<TokenRoles>(view, &row, random)?;
         }
     }
 
@@ -256,8 +256,8 @@ pub fn delete_role(
     let mut txn = Txn::default();
     if view.mod_revision::<TokenRoles>(&key)?.is_some() {
         let rows = RowCounts::for_table::<TokenRoles>(view)?;
-        txn.insert_plain::<RowCounts>(&TokenRoles::ID, &rows.saturating_sub(1))?;
-        txn.delete::<TokenRoles>(&key);
+        txn.insert_plain_in::<RowCounts>(view, &TokenRoles::ID, &rows.saturating_sub(1));
+        txn.delete_in::<TokenRoles>(view, &key);
     }
     Ok(Plan { txn, response: () })
 }
@@ -278,17 +278,17 @@ pub fn list_roles(
     limit: usize,
 ) -> Result<RoleNames, TokenError> {
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
-    let (mut start, end) = range_of::<TokenRoles>(&[]);
-    if let Some(after) = after {
-        start = successor(&key_of::<TokenRoles>(after));
-    }
     let view = permit.context.view;
+    let (mut start, end) = view.range_of::<TokenRoles>(&[]);
+    if let Some(after) = after {
+        start = successor(&view.key_of::<TokenRoles>(after));
+    }
     let rows = view.scan::<TokenRoles>((start, end.clone()), limit)?;
     // Large roles can make a page shorter than `limit`, so check whether any row follows.
     let next = match rows.last() {
         None => None,
         Some(last) => {
-            let rest = (successor(&key_of::<TokenRoles>(&last.key)), end);
+            let rest = (successor(&view.key_of::<TokenRoles>(&last.key)), end);
             let more = !view.scan::<TokenRoles>(rest, 1)?.is_empty();
             Some(last.key).filter(|_| more)
         }

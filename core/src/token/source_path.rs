@@ -36,7 +36,7 @@ pub(super) fn for_login(
 
 /// Returns whether a lease count quota counts exactly this spelling.
 fn has_quota(context: Context<'_>, path: &str) -> Result<bool, ReadError> {
-    let chain = context.view.barrier().name_chain(path.split('/'));
+    let chain = context.view.name_chain(path.split('/'));
     let record = context.cache.lease_quotas.singleton(context.view)?;
 
     Ok(record.is_some_and(|record| {
@@ -93,7 +93,7 @@ pub(super) fn is_revoked_in_lower_case(
     }
 
     let path = normalize_source_path(context, path)?;
-    let hashes = context.view.barrier().name_chain(path.split('/'));
+    let hashes = context.view.name_chain(path.split('/'));
     is_revoked_by_path(context, (&path, &hashes), created)
 }
 

@@ -15,8 +15,8 @@ use crate::{
     cluster_version::{self, ClusterVersion},
     policy::has_capitals,
     state::{
-        BatchLeases, LeaseQuotas, Leases, ReadError, Row, Table, TokenLeases, Tokens, View, key_of,
-        range_of, successor,
+        BatchLeases, LeaseQuotas, Leases, ReadError, Row, SharedTable, TokenLeases, Tokens, View,
+        key_of, range_of, successor,
     },
     types::limits::SPELLING_CACHE_AGE_MS_MAX,
 };
@@ -56,7 +56,7 @@ pub(crate) fn cached_token_spellings(
     let now = context.now.get();
     let (_, names) = context.cache.spellings.get(
         &view,
-        &logins,
+        logins.clone(),
         |(searched, _)| now.abs_diff(*searched) < SPELLING_CACHE_AGE_MS_MAX,
         || Ok((now, Arc::new(capitalized_names(&view, &logins)?))),
     )?;
@@ -125,7 +125,7 @@ pub(super) fn batch_lease_spellings(
 
 /// Searches an index whose keys start with the hashes of a source path. `first_segment` limits the
 /// search to the usernames that start with exactly that segment.
-fn search<T: Table>(
+fn search<T: SharedTable>(
     context: Context<'_>,
     prefix: &str,
     first_segment: Option<&str>,
@@ -139,7 +139,7 @@ fn search<T: Table>(
     let view = context.view;
     let depth = prefix.split('/').count();
     let searched = prefix.split('/').take(name.segment).chain(first_segment);
-    let (mut start, end) = range_of::<T>(view.barrier().name_chain(searched).as_bytes());
+    let (mut start, end) = range_of::<T>(view.name_chain(searched).as_bytes());
 
     while let Some(row) = view.peek::<T>((start, end.clone()), 1)?.pop() {
         start = successor(&key_of::<T>(&row.key));
@@ -172,5 +172,5 @@ fn search<T: Table>(
 }
 
 fn hash_segments(view: &View<'_>, path: &str, count: usize) -> NameChain {
-    view.barrier().name_chain(path.split('/').take(count))
+    view.name_chain(path.split('/').take(count))
 }

@@ -24,12 +24,13 @@ use crate::{
     random::Random,
     state::{
         Accessors, CleanupTask, DueCursor, Policies, PolicyRecord, Row, Table, TimeIndex,
-        TokenChildren, TokenPathTombstones, Tokens, Txn, View, range_of,
+        TokenChildren, TokenPathTombstones, Tokens, Txn, View,
     },
-    testing::{Change, MemoryStore, TestRandom},
+    testing::{Change, MemoryStore, TestRandom, create_namespace},
     token::*,
     types::{
-        Path, PolicyName, PolicySet, TokenId, Ttl, TtlRequest, UnixMillis, limits::CLEANUP_ROWS_MAX,
+        Namespace, Path, PolicyName, PolicySet, TokenId, Ttl, TtlRequest, UnixMillis,
+        limits::CLEANUP_ROWS_MAX,
     },
 };
 
@@ -47,6 +48,8 @@ const SERVICE_POLICY: &str = r#"
 pub(crate) struct TestCluster {
     pub(crate) store: MemoryStore,
     pub(crate) barrier: Barrier,
+    /// The namespace of requests.
+    pub(crate) namespace: Namespace,
     pub(crate) revocations: Revocations,
     pub(crate) ttl: TtlConfig,
     pub(crate) cache: Cache,
@@ -62,6 +65,7 @@ impl TestCluster {
         Self {
             store: MemoryStore::default(),
             barrier: Barrier::new(&keyring).unwrap(),
+            namespace: Namespace::ROOT,
             revocations: Revocations::default(),
             ttl: TtlConfig::default(),
             cache: Cache::default(),
@@ -81,12 +85,28 @@ impl TestCluster {
         (cluster, root.id)
     }
 
+    pub(crate) fn view(&self) -> View<'_> {
+        View::new(&self.store, &self.barrier, self.namespace.clone())
+    }
+
+    /// Creates a child of the current namespace, without entering it.
+    pub(crate) fn create_namespace(&mut self, name: &str) -> Namespace {
+        create_namespace(
+            &mut self.store,
+            &self.barrier,
+            &self.namespace,
+            name,
+            &mut self.random,
+        )
+    }
+
     pub(crate) fn write_policy(&mut self, name: &str, text: &str) {
         let name = PolicyName::parse(name).unwrap();
         let key = policy_key(&self.barrier, &name);
         let text = text.to_owned();
         let (mut txn, record) = (Txn::default(), PolicyRecord::new(name, text));
-        txn.insert::<Policies>(&self.barrier, &key, &record, &mut self.random)
+        let view = View::new(&self.store, &self.barrier, self.namespace.clone());
+        txn.insert_in::<Policies>(&view, &key, &record, &mut self.random)
             .unwrap();
         self.apply(txn);
     }
@@ -95,7 +115,7 @@ impl TestCluster {
         &mut self,
         operation: impl FnOnce(Context<'_>, &mut dyn Random) -> Result<Plan<T>, E>,
     ) -> Result<T, E> {
-        let view = View::new(&self.store, &self.barrier);
+        let view = View::new(&self.store, &self.barrier, self.namespace.clone());
         let (ttl, now) = (&self.ttl, self.now);
         let context = Context {
             view: &view,
@@ -135,7 +155,11 @@ impl TestCluster {
         &self,
         operation: impl FnOnce(Context<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
-        operation(self.context(&View::new(&self.store, &self.barrier)))
+        operation(self.context(&View::new(
+            &self.store,
+            &self.barrier,
+            self.namespace.clone(),
+        )))
     }
 
     pub(crate) fn context<'a>(&'a self, view: &'a View<'a>) -> Context<'a> {
@@ -379,8 +403,8 @@ impl TestCluster {
     }
 
     pub(crate) fn rows<T: Table>(&self) -> Vec<Row<T>> {
-        let view = View::new(&self.store, &self.barrier);
-        view.scan::<T>(range_of::<T>(&[]), usize::MAX).unwrap()
+        let view = View::new(&self.store, &self.barrier, self.namespace.clone());
+        view.scan::<T>(view.range_of::<T>(&[]), usize::MAX).unwrap()
     }
 
     /// Returns the row counts of the token, accessor, child and time index tables.

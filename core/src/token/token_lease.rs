@@ -10,26 +10,34 @@ use super::{
 use crate::{
     barrier::{Barrier, NameChain, TokenHash},
     random::Random,
-    state::{EventKind, Txn},
+    state::{EventKind, TokenRecord, Txn},
     types::{LeaseId, Path},
 };
 
 /// Returns a token's key in the table of token leases.
-pub(crate) fn key_of_token_lease(barrier: &Barrier, token: &TokenHash, path: &str) -> NameChain {
+pub(crate) fn key_of_token_lease(
+    barrier: &Barrier,
+    token: &TokenHash,
+    record: &TokenRecord,
+) -> NameChain {
     let suffix = format!(
         "h{}",
         hex::encode(barrier.token_lease_hash(token).as_bytes())
     );
-    barrier.name_chain(path.split('/').chain([suffix.as_str()]))
+    let suffix = record.namespace.id().qualify(suffix);
+    barrier.name_chain(
+        &record.namespace,
+        record.path.split('/').chain([suffix.as_str()]),
+    )
 }
 
 /// Returns a token's lease ID, or `None` if its source path is not a valid path.
 pub(crate) fn lease_id_of(barrier: &Barrier, token: &TokenEntry) -> Option<LeaseId> {
     let path = Path::parse(&token.record.path).ok()?;
-    Some(LeaseId::for_token(
-        path,
-        &barrier.token_lease_hash(&token.hash),
-    ))
+    Some(
+        LeaseId::for_token(path, &barrier.token_lease_hash(&token.hash))
+            .in_namespace(token.record.namespace.id()),
+    )
 }
 
 /// Revokes a token and its descendants, and emits the event.

@@ -202,7 +202,9 @@ mod tests {
     use super::*;
     use crate::{
         testing::TestRandom,
-        types::{Accessor, Cidrs, DisplayName, Meta, PolicySet, limits::TTL_SECONDS_MAX},
+        types::{
+            Accessor, Cidrs, DisplayName, Meta, Namespace, PolicySet, limits::TTL_SECONDS_MAX,
+        },
     };
 
     const NOW: UnixMillis = UnixMillis::new(1_700_000_000_000);
@@ -222,6 +224,7 @@ mod tests {
         config: &TtlConfig,
     ) -> TokenRecord {
         TokenRecord {
+            namespace: Namespace::ROOT,
             accessor: Some(Accessor::issue(&mut TestRandom::new(1))),
             ancestors: vec![],
             policies: PolicySet::default(),

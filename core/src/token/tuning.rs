@@ -92,15 +92,14 @@ pub fn tune(
     }
 
     let mut txn = Txn::default();
-    let barrier = view.barrier();
     match found {
-        None => txn.insert::<TokenTunings>(barrier, &(), &tuned, random)?,
+        None => txn.insert_in::<TokenTunings>(view, &(), &tuned, random)?,
         Some(row) => {
             let row = Row {
                 value: tuned,
                 ..row
             };
-            txn.update::<TokenTunings>(barrier, &row, random)?;
+            txn.update_in::<TokenTunings>(view, &row, random)?;
         }
     }
 

@@ -1,10 +1,10 @@
 //! Lease IDs. An ID is the lease's path plus a final segment, which is random, or "h" followed by a
-//! keyed hash for a token's own lease.
+//! keyed hash for a token's own lease. Outside the root namespace, a dot and the namespace's ID follow.
 
 use std::fmt;
 
 use super::{
-    Path, PathError,
+    NamespaceId, Path, PathError,
     limits::{LEASE_ID_RANDOM_CHARS, TOKEN_LEASE_HASH_CHARS},
 };
 use crate::{
@@ -52,16 +52,30 @@ impl LeaseId {
         Self { path, suffix }
     }
 
+    /// Returns this new ID with the suffix of its namespace.
+    pub fn in_namespace(self, namespace: NamespaceId) -> Self {
+        Self {
+            suffix: namespace.qualify(self.suffix),
+            ..self
+        }
+    }
+
+    /// Returns the namespace that the ID names, which may not exist.
+    pub fn namespace(&self) -> NamespaceId {
+        NamespaceId::split_suffix(&self.suffix).1
+    }
+
     /// Returns whether this is the ID of a token's own lease.
     pub fn is_token_lease(&self) -> bool {
-        is_token_suffix(&self.suffix)
+        is_token_suffix(NamespaceId::split_suffix(&self.suffix).0)
     }
 
     /// Validates `suffix` and combines it with `path`.
     pub fn from_parts(path: Path, suffix: &str) -> Result<Self, LeaseIdError> {
-        let is_random_suffix = suffix.len() == LEASE_ID_RANDOM_CHARS
-            && suffix.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        if !is_random_suffix && !is_token_suffix(suffix) {
+        let (local, _) = NamespaceId::split_suffix(suffix);
+        let is_random_suffix = local.len() == LEASE_ID_RANDOM_CHARS
+            && local.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        if !is_random_suffix && !is_token_suffix(local) {
             return Err(LeaseIdError::Suffix);
         }
         Ok(Self {

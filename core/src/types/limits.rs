@@ -143,6 +143,17 @@ pub const PRIVATE_KEY_CACHE_BYTES_MAX: usize = 16 << 20;
 pub const POLICY_CACHE_BYTES_MAX: usize = 128 << 20;
 /// Maximum memory of the cached ACLs, which includes the templated rules of each entity.
 pub const ACL_CACHE_BYTES_MAX: usize = 48 << 20;
+/// Maximum memory for cached namespace records.
+pub const NAMESPACE_CACHE_BYTES_MAX: usize = 16 << 20;
+/// Maximum memory for one table's cached rows, if each namespace has a single row in it.
+pub const SINGLETON_CACHE_BYTES_MAX: usize = 64 << 20;
+
+/// Maximum number of namespaces, without the root.
+pub const NAMESPACES_MAX: u64 = 4096;
+/// Maximum number of levels of namespaces below the root.
+pub const NAMESPACE_DEPTH_MAX: usize = 8;
+/// Maximum length of one segment of a namespace's path.
+pub const NAMESPACE_NAME_BYTES_MAX: usize = 64;
 /// Maximum number of leases that a token without `sudo` can revoke by one prefix.
 pub const LEASES_REVOKED_AT_ONCE_MAX: usize = 256;
 /// Maximum number of leases that one keep-alive message renews.

@@ -145,6 +145,7 @@ fn wrapping_token_record(
     random: &mut dyn Random,
 ) -> TokenRecord {
     TokenRecord {
+        namespace: context.namespace().clone(),
         accessor: Some(Accessor::issue(random)),
         ancestors: Vec::new(),
         policies: PolicySet::response_wrapping(),

@@ -70,7 +70,7 @@ impl ContentCheck {
             return Ok(());
         }
 
-        let recovery_key = shared_key(&View::new(&self.seal, barrier))?;
+        let recovery_key = shared_key(&View::root(&self.seal, barrier))?;
         match recovery::recover_root_key(&self.seal, &recovery_key) {
             Ok(recovered) if recovered == root => Ok(()),
             _ => Err(ContentError::RecoveryUnseal),

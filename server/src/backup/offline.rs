@@ -227,7 +227,7 @@ impl SnapshotSeal {
         mut keys: SnapshotKeys,
         shares: &[Share],
     ) -> Result<SnapshotKeys, UnsealError> {
-        ShareQuorum::verify(&View::new(&self.records, keys.barrier()), shares)?;
+        ShareQuorum::verify(&View::root(&self.records, keys.barrier()), shares)?;
         keys.has_quorum = true;
 
         Ok(keys)

@@ -243,7 +243,7 @@ fn activation_txn(
 
     {
         let state = StateView(pipeline.state.node.view()?);
-        let view = View::new(&state, &current.barrier);
+        let view = View::root(&state, &current.barrier);
         event::resume_recording(&view, &mut txn, summary.cluster_version);
     }
 

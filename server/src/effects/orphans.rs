@@ -311,7 +311,7 @@ impl SearchTask {
             .pin_confirmed(Instant::now() + STEP_TIMEOUT)
             .await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
-        let view = View::new(&pinned.state, &keys.barrier);
+        let view = View::root(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load_full();
         read(pinned.context(&view, &keys, &ttl, &(), None))
     }

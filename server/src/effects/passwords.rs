@@ -194,7 +194,7 @@ impl RotationDeps {
     ) -> Result<T, Error> {
         let pinned = self.state.pin_local(Instant::now() + STEP_TIMEOUT).await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
-        let view = View::new(&pinned.state, &keys.barrier);
+        let view = View::root(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load_full();
         read(pinned.context(&view, &keys, &ttl, &(), None))
     }

@@ -66,7 +66,7 @@ mod tests {
 
         let keyring = Keyring::generate(UnixMillis::new(0), &mut TestRandom::new(1));
         let barrier = Barrier::new(&keyring).unwrap();
-        let view = View::new(&store, &barrier);
+        let view = View::root(&store, &barrier);
         reader.read(&view, UnixMillis::new(until), 9).unwrap().len()
     }
 

@@ -83,7 +83,7 @@ mod tests {
         };
         txn.insert_plain::<TimeIndex>(&due, &()).unwrap();
         store.commit(txn.into_ops());
-        let view = View::new(&store, &barrier);
+        let view = View::root(&store, &barrier);
         let cursor = DueReader::default();
         let wait_for = |queue: &RetryQueue, is_expiration_held| {
             let sleep = idle_wait(

@@ -228,7 +228,7 @@ impl Manager {
             }
         }
 
-        let view = View::new(&pinned.state, &keys.barrier);
+        let view = View::root(&pinned.state, &keys.barrier);
         let due = &self.shared.time_index.due;
         let retry_queue = &self.shared.retry_queue;
         let idle = idle_wait(due, retry_queue, is_expiration_held, &view, pinned.now)?;
@@ -346,7 +346,7 @@ impl Manager {
 
     /// Moves the row of a failed one-row step to the retry queue.
     fn defer(&mut self, kind: JobKind, reason: &'static str, keys: &Unsealed, pinned: &Pinned) {
-        let view = View::new(&pinned.state, &keys.barrier);
+        let view = View::root(&pinned.state, &keys.barrier);
         let ttl = self.shared.deps.state.ttl.load();
         let context = pinned.context(&view, keys, &ttl, &(), None);
         let (row, due) = match self.jobs.get(kind).first_row(context, &self.shared) {
@@ -381,7 +381,7 @@ fn plan<'job>(
     pinned: &Pinned,
 ) -> Result<Option<(Option<ViewReadSet>, Step<'job>)>, Error> {
     let store = GapCache::new(&pinned.state);
-    let view = View::new(&store, &keys.barrier);
+    let view = View::root(&store, &keys.barrier);
     let ttl = shared.deps.state.ttl.load();
     let context = pinned.context(&view, keys, &ttl, &(), None);
     let Some(mut step) = job.plan(context, shared, rows)? else {

@@ -75,12 +75,12 @@ mod tests {
             .enumerate()
         {
             let now = UnixMillis::new(at as u64);
-            let planned = plan(&View::new(&store, &barrier), version, now);
+            let planned = plan(&View::root(&store, &barrier), version, now);
             if let Some(txn) = planned.ok().unwrap() {
                 store.commit(txn.into_ops());
             }
         }
-        let stored = View::new(&store, &barrier).get::<RunVersions>(&());
+        let stored = View::root(&store, &barrier).get::<RunVersions>(&());
         let history = stored.unwrap().unwrap().value.into_iter();
         let history: Vec<_> = history
             .map(|entry| (entry.version, entry.first_active.get()))

@@ -103,7 +103,7 @@ impl BacklogCheck {
 fn external_age(state: &State) -> Result<Duration, Error> {
     let store = StateView(state.node.view()?);
     let keys = state.keys.get().ok_or_else(Error::sealed)?;
-    let view = View::new(&store, &keys.barrier);
+    let view = View::root(&store, &keys.barrier);
     let now_ms = state.node.cluster_time_ms();
     let mut oldest_ms = now_ms;
     let mut last = None;

@@ -52,7 +52,7 @@ impl QuotaGauges {
             return;
         }
         let quotas = readable.and_then(|(store, keys)| {
-            let usage = lease_count_usage(&View::new(&store, &keys.barrier));
+            let usage = lease_count_usage(&View::root(&store, &keys.barrier));
             // The conversion logs and counts a failed read.
             usage.map_err(Error::from).ok()
         });

@@ -51,7 +51,7 @@ impl Call for v1::RaiseClusterVersionRequest {
 fn raise_writes(state: &State) -> Result<Txn, Error> {
     let pinned = StateView(state.node.view()?);
     let keys = state.keys.get().ok_or_else(Error::sealed)?;
-    let view = View::new(&pinned, &keys.barrier);
+    let view = View::root(&pinned, &keys.barrier);
     let txn = event::start_recording(&view);
     Ok(transaction(view.into_reads(), txn, &keys.barrier)?)
 }

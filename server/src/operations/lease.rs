@@ -223,7 +223,7 @@ fn awaited_revocation<'n>(
     force: bool,
 ) -> Result<Option<FollowUp>, Error> {
     let view = scope.context.view;
-    let prefix = view.barrier().name_chain(path);
+    let prefix = view.name_chain(path);
     if !credential::any_under_prefix(view, &prefix)? {
         return Ok(None);
     }

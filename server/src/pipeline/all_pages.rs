@@ -413,7 +413,7 @@ mod tests {
         );
         let now = UnixMillis::new(1_700_000_000_000);
         let root = {
-            let view = View::new(&store, &barrier);
+            let view = View::root(&store, &barrier);
             let context = token::Context {
                 view: &view,
                 revocations: &revocations,
@@ -429,7 +429,7 @@ mod tests {
             token::create_root(context, None, &mut random).unwrap()
         };
         store.commit(root.txn.into_ops());
-        let view = View::new(&store, &barrier);
+        let view = View::root(&store, &barrier);
         let context = token::Context {
             view: &view,
             revocations: &revocations,

@@ -124,7 +124,7 @@ impl Pipeline {
         let Some((pinned, keys)) = self.state.try_pin_local() else {
             return;
         };
-        let view = View::new(&pinned.state, &keys.barrier);
+        let view = View::root(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load();
         context
             .audit

@@ -98,7 +98,7 @@ impl Pipeline {
         (pinned, keys): (&Pinned, &Unsealed),
         calls: &mut ExternalCalls,
     ) -> Result<Decision, Error> {
-        let view = View::new(&pinned.state, &keys.barrier);
+        let view = View::root(&pinned.state, &keys.barrier);
         let state = (pinned, &view, keys);
         let decision =
             match calls.plan(|calls| self.authenticate_and_plan(call, context, state, calls)) {

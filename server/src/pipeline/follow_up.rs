@@ -357,7 +357,7 @@ async fn pending_revocations(
 ) -> Result<(UnixMillis, Option<PendingRevocations>), Error> {
     let pinned = state.pin_local(deadline).await?;
     let keys = state.keys.get().ok_or_else(Error::sealed)?;
-    let view = View::new(&pinned.state, &keys.barrier);
+    let view = View::root(&pinned.state, &keys.barrier);
     let ttl = state.ttl.load_full();
     let context = pinned.context(&view, &keys, &ttl, &(), None);
     let pending = credential::pending(context, revocation)?;

@@ -50,7 +50,7 @@ mod tests {
         state::View,
         testing::{MemoryStore, TestRandom},
         token::{Revocations, TtlConfig},
-        types::UnixMillis,
+        types::{Namespace, UnixMillis},
     };
 
     use super::*;
@@ -60,7 +60,7 @@ mod tests {
         let now = UnixMillis::new(0);
         let barrier = Barrier::new(&Keyring::generate(now, &mut TestRandom::new(1))).unwrap();
         let store = MemoryStore::default();
-        let view = View::new(&store, &barrier);
+        let view = View::root(&store, &barrier);
         let context = token::Context {
             view: &view,
             revocations: &Revocations::default(),
@@ -75,7 +75,7 @@ mod tests {
         };
         let attempt = |username: &str| IssueAttempt {
             term: 1,
-            lease: barrier.name_chain([username].into_iter()),
+            lease: barrier.name_chain(&Namespace::ROOT, [username].into_iter()),
             username: username.to_owned(),
         };
         let reason = |username, error: Option<Error>| {

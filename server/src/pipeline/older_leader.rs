@@ -60,7 +60,7 @@ impl Pipeline {
             Err(_) => self.state.pin_local(context.deadline).await?,
         };
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
-        let view = View::new(&pinned.state, &keys.barrier);
+        let view = View::root(&pinned.state, &keys.barrier);
 
         let parameters =
             CallParameters::new(call, context.raw_parameters.as_ref(), self.declared_fields);

@@ -59,7 +59,7 @@ impl Pipeline {
     /// snapshot install, the whole path counts as one, so that no spelling escapes its limit.
     fn find_name(&self, path: &str) -> Option<NameInPath> {
         let found = self.state.try_pin_local().and_then(|(pinned, keys)| {
-            let view = View::new(&pinned.state, &keys.barrier);
+            let view = View::root(&pinned.state, &keys.barrier);
             let ttl = self.state.ttl.load();
             NameInPath::find(pinned.context(&view, &keys, &ttl, &(), None), path).ok()
         });

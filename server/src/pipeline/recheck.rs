@@ -136,7 +136,7 @@ impl Pipeline {
         let Some(keys) = self.state.keys.get() else {
             return Ok(Err(Error::sealed()));
         };
-        let view = View::new(&pinned.state, &keys.barrier);
+        let view = View::root(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load();
         let token_context = pinned.context(&view, &keys, &ttl, parameters, context.address());
         let result = context.token().and_then(|token| {
@@ -179,7 +179,7 @@ impl Pipeline {
         let token = context.token().ok()?;
         // A sealed node cannot identify any token.
         let (pinned, keys) = self.state.try_pin_local()?;
-        let view = View::new(&pinned.state, &keys.barrier);
+        let view = View::root(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load();
         let context = pinned.context(&view, &keys, &ttl, &(), context.address());
         token::identify(context, token).ok()

@@ -21,7 +21,7 @@ impl Pipeline {
     ) -> Result<bool, Error> {
         let pinned = self.state.pin_local(context.deadline).await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
-        let view = View::new(&pinned.state, &keys.barrier);
+        let view = View::root(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load();
         Ok(call.runs_on_standby(pinned.context(&view, &keys, &ttl, &(), None)))
     }

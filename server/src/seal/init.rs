@@ -370,7 +370,7 @@ impl Sealer {
 
         let (reads, root_token) = {
             let state = StateView(self.node.view()?);
-            let view = View::new(&state, &barrier);
+            let view = View::root(&state, &barrier);
             if read_plain::<SealConfigs>(&state, &())?.is_some() {
                 return Err(already_initialized());
             }

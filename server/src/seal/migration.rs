@@ -129,7 +129,7 @@ impl Sealer {
                 .decrypt_keyring(&root)?
                 .ok_or_else(Error::not_initialized)?;
             let state = StateView(self.node.view()?);
-            let view = View::new(&state, &keys.barrier);
+            let view = View::root(&state, &keys.barrier);
             check_can_migrate(&view)?;
             if let Some(provider) = &self.seals.provider {
                 check_can_migrate_to(&view, provider.kind())?;
@@ -217,7 +217,7 @@ impl Sealer {
         let txn = {
             let state = StateView(self.node.view()?);
             let keys = self.keys.get().ok_or_else(Error::sealed)?;
-            let view = View::new(&state, &keys.barrier);
+            let view = View::root(&state, &keys.barrier);
             let now = UnixMillis::new(self.node.cluster_time_ms());
             let txn = migrate(&view, &approval.quorum, &seal, now, &mut SystemRandom)?;
             transaction(view.into_reads(), txn, &keys.barrier)?

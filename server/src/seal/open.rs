@@ -304,7 +304,7 @@ fn matches_current_key(
         let is_replaced = matches!(Keyring::open(root, &sealed), Err(KeyringError::WrongKey));
         return is_replaced.then_some(false);
     };
-    let current = shared_key(&View::new(state, &keys.barrier)).ok()?;
+    let current = shared_key(&View::root(state, &keys.barrier)).ok()?;
     Some(current == *combined_key)
 }
 

@@ -184,7 +184,7 @@ impl Sealer {
             // recovery unseal, so verify them again.
             let keys = self.recover_keys(recovery_key)?;
             let state = StateView(self.node.view()?);
-            let view = View::new(&state, &keys.barrier);
+            let view = View::root(&state, &keys.barrier);
             let quorum = ShareQuorum::verify(&view, shares)?;
             let now = UnixMillis::new(self.node.cluster_time_ms());
             let txn = migrate(&view, &quorum, seal, now, &mut SystemRandom)?;

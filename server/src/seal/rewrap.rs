@@ -121,7 +121,7 @@ impl Sealer {
     pub(super) fn root_key(&self) -> Result<Option<(RootKey, StoredRootKey)>, Error> {
         let state = StateView(self.node.view()?);
         let keys = self.keys.get().ok_or_else(Error::sealed)?;
-        let view = View::new(&state, &keys.barrier);
+        let view = View::root(&state, &keys.barrier);
         let root = view.get::<RootKeys>(&())?.map(|row| row.value);
         let stored = view.get::<StoredRootKeys>(&())?.map(|row| row.value);
         Ok(root.zip(stored))
@@ -136,7 +136,7 @@ impl Sealer {
         let txn = {
             let state = StateView(self.node.view()?);
             let keys = self.keys.get().ok_or_else(Error::sealed)?;
-            let view = View::new(&state, &keys.barrier);
+            let view = View::root(&state, &keys.barrier);
             let current = view.get::<StoredRootKeys>(&())?;
             if current.is_none_or(|row| row.value != *old) {
                 let message = "the stored root key changed while it was being rewrapped";

@@ -138,7 +138,7 @@ fn is_initialized(state: &State) -> bool {
 /// Returns the backup of the recovery shares, or `None` if it cannot be read.
 fn recovery_shares(state: &State, pinned: &Pinned) -> Option<Shares> {
     let keys = state.keys.get()?;
-    let view = View::new(&pinned.state, &keys.barrier);
+    let view = View::root(&pinned.state, &keys.barrier);
     let backup = view.get::<SharesBackups>(&ShareKind::Recovery).ok()?;
     let is_from_self_init = backup
         .as_ref()

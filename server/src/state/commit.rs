@@ -34,7 +34,7 @@ impl State {
                     self.pin(needs_quorum_read, deadline).await?
                 };
                 let keys = self.keys.get().ok_or_else(Error::sealed)?;
-                let view = View::new(&pinned.state, &keys.barrier);
+                let view = View::root(&pinned.state, &keys.barrier);
                 let outcome = plan(&pinned, &view, &keys);
 
                 let reads = view.into_reads();

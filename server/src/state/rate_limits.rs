@@ -183,7 +183,7 @@ impl RateLimiter {
 
         let compile = || -> Result<_, Error> {
             let state = StateView(node.view()?);
-            let view = View::new(&state, &keys.barrier);
+            let view = View::root(&state, &keys.barrier);
             let row = view.peek_row::<RateLimits>(&())?;
             let compiled = Arc::new(CompiledLimits {
                 epoch,

@@ -101,6 +101,6 @@ fn create_segment<T: EventTable>(
     after: u64,
 ) -> Option<Arc<Segment>> {
     let (pinned, keys) = state.try_pin_local()?;
-    let view = View::new(&pinned.state, &keys.barrier);
+    let view = View::root(&pinned.state, &keys.barrier);
     subscription.create_segment::<T>(&view, after).ok()?
 }

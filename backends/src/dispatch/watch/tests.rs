@@ -26,7 +26,7 @@ fn put(cluster: &mut TestCluster, name: &str, value: u32) {
 }
 
 fn revision(cluster: &TestCluster) -> u64 {
-    View::new(&cluster.store, &cluster.barrier).revision()
+    View::root(&cluster.store, &cluster.barrier).revision()
 }
 
 /// Returns a token with only this policy.

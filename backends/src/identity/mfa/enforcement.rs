@@ -93,15 +93,15 @@ pub(super) fn all(context: Context<'_>) -> Result<Arc<Enforcements>, ReadError> 
 }
 
 fn save(request: &mut Request<'_>, enforcements: &Enforcements) -> Result<(), RequestError> {
+    let view = request.context.view;
     if enforcements.is_empty() {
-        request.txn.delete::<MfaEnforcements>(&());
+        request.txn.delete_in::<MfaEnforcements>(view, &());
         return Ok(());
     }
 
-    let barrier = request.context.view.barrier();
     request
         .txn
-        .insert::<MfaEnforcements>(barrier, &(), enforcements, request.random)?;
+        .insert_in::<MfaEnforcements>(view, &(), enforcements, request.random)?;
     Ok(())
 }
 

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     state::{
         AccessRevisions, GroupMembers, Member, MembershipCounts, Memberships, Op, Store,
-        StoreError, StoredRecord, TAG, Table, Txn, View, key_of,
+        StoreError, StoredRecord, TAG, Table, Txn, View,
     },
     testing::MemoryStore,
     token::{
@@ -123,7 +123,7 @@ impl TestCluster {
             let (mut txn, mut response) = (Txn::default(), Vec::new());
             for _ in 0..count {
                 let entity = new_entity(context, random);
-                txn.insert::<Entities>(context.view.barrier(), &entity.id, &entity, random)?;
+                txn.insert_in::<Entities>(context.view, &entity.id, &entity, random)?;
                 response.push(entity.id);
             }
             Ok(Plan { txn, response })
@@ -329,7 +329,7 @@ fn groups_are_read_again_only_after_a_change() {
 
     let authorize = |cluster: &TestCluster, store: &MemoryStore| {
         let store = CountingStore(store, AtomicUsize::new(0));
-        let view = View::new(&store, &cluster.barrier);
+        let view = View::root(&store, &cluster.barrier);
         let context = cluster.context(&view);
         let acl = identify(context, &token.id).unwrap().entry().acl(context);
         (
@@ -365,10 +365,12 @@ fn an_entity_without_groups_costs_one_more_lookup() {
     let token = cluster.log_in(&mount, "ann", TokenParams::default());
     let entity = token.unwrap().info.entity.unwrap();
     cluster.new_group("a", GroupChange::default());
-    let view = View::new(&cluster.store, &cluster.barrier);
+    let view = View::root(&cluster.store, &cluster.barrier);
     resolve_token_entity(cluster.context(&view), Some(entity)).unwrap();
-    let count = key_of::<MembershipCounts>(&Member::Entity(entity));
-    let expected = BTreeSet::from([key_of::<Entities>(&entity), count]);
+    let count = cluster
+        .view()
+        .key_of::<MembershipCounts>(&Member::Entity(entity));
+    let expected = BTreeSet::from([cluster.view().key_of::<Entities>(&entity), count]);
     assert_eq!(view.reads().keys, expected);
 }
 
@@ -595,8 +597,11 @@ fn the_direct_groups_of_a_member_are_limited() {
     let (mut cluster, _) = TestCluster::with_root(12);
     let entities = cluster.new_entities(1);
     let (member, mut txn) = (Member::Entity(entities[0]), Txn::default());
-    txn.insert_plain::<MembershipCounts>(&member, &(DIRECT_GROUPS_MAX as u64 - 1))
-        .unwrap();
+    txn.insert_plain_in::<MembershipCounts>(
+        &cluster.view(),
+        &member,
+        &(DIRECT_GROUPS_MAX as u64 - 1),
+    );
     cluster.apply(txn);
     cluster.new_group("a", with_entities(&entities));
     let b = cluster.new_group("b", GroupChange::default());

@@ -72,6 +72,7 @@ pub fn issue(
     let mut plan = create_lease(context, caller, lease, random)?;
 
     let record = CredentialRecord {
+        namespace: context.namespace().clone(),
         lease: plan.response.info.id.clone(),
         mount: new.mount.id,
         connection: new.connection.to_owned(),
@@ -129,6 +130,7 @@ pub fn issue_local(
     let mut plan = create_lease(context, caller, lease, random)?;
 
     let record = CredentialRecord {
+        namespace: context.namespace().clone(),
         lease: plan.response.info.id.clone(),
         mount: new.mount,
         connection,
@@ -153,7 +155,7 @@ fn insert_credential(
     random: &mut dyn Random,
 ) -> Result<(), LeaseError> {
     let barrier = context.view.barrier();
-    let key = barrier.name_chain(record.lease.segments());
+    let key = barrier.name_chain(&record.namespace, record.lease.segments());
     txn.insert::<Credentials>(barrier, &key, record, random)?;
     txn.insert_key::<CredentialQueue>(&QueuedCredential {
         connection: connection_key(context.view, record.mount, &record.connection),

@@ -12,7 +12,7 @@ use crate::{
         RevocationStage, RoleTokenType,
     },
     token::{Plan, TokenTarget, due, expire},
-    types::{Ttl, limits::CREDENTIAL_ISSUE_MS_MAX},
+    types::{Namespace, Ttl, limits::CREDENTIAL_ISSUE_MS_MAX},
 };
 
 fn ttl(text: &str) -> Ttl {
@@ -76,7 +76,7 @@ impl TestCluster {
     }
 
     fn confirm(&mut self, id: &LeaseId) -> bool {
-        let key = self.barrier.name_chain(id.segments());
+        let key = self.barrier.name_chain(&Namespace::ROOT, id.segments());
         let confirmed = self.commit(|context, random| credential::confirm(context, &key, random));
         confirmed.unwrap()
     }
@@ -187,7 +187,7 @@ fn credential_with_creation_in_flight_is_revoked_again() {
     // If creation was rejected, the record is deleted at once: an unrelated credential may have
     // that name.
     let id = cluster.issue(&root, &mount);
-    let key = cluster.barrier.name_chain(id.segments());
+    let key = cluster.barrier.name_chain(&Namespace::ROOT, id.segments());
     cluster.commit_txn(|context, random| {
         credential::abandon(context, &key, ChangeOutcome::NoEffect, random)
     });
@@ -219,7 +219,9 @@ fn credential_stays_visible_while_revocation_fails() {
     // A synchronous revocation skips the backoff, so the credential is due again immediately.
     cluster.record_all_results(&failed);
     assert!(cluster.due_credentials().is_empty());
-    let prefix = cluster.barrier.name_chain(path("db").segments());
+    let prefix = cluster
+        .barrier
+        .name_chain(&Namespace::ROOT, path("db").segments());
     let target = RevocationTarget::Prefix(prefix.clone(), None);
     cluster.commit_txn(|context, random| credential::retry_now(context, &target, random));
     assert_eq!(cluster.due_credentials()[0].stage, RevocationStage::Revoked);
@@ -305,7 +307,9 @@ fn pending_reports_only_the_targeted_revocations() {
     let (mut cluster, root, mount) = TestCluster::with_database(7);
     let other = cluster.child(&root, "app");
     let ids = [&root, &other].map(|owner| cluster.issue_and_confirm(owner, &mount));
-    let prefix = cluster.barrier.name_chain(path("db").segments());
+    let prefix = cluster
+        .barrier
+        .name_chain(&Namespace::ROOT, path("db").segments());
     let pending = |cluster: &TestCluster, owner: Option<&TokenId>| {
         let owner = owner.map(|owner| cluster.barrier.token_hash(owner));
         let target = RevocationTarget::Prefix(prefix.clone(), owner);
@@ -324,7 +328,7 @@ fn pending_reports_only_the_targeted_revocations() {
     let now = cluster.now;
     cluster.record_all_results(&RevocationResult::Revoked(now));
     let id = cluster.issue(&root, &mount);
-    let key = cluster.barrier.name_chain(id.segments());
+    let key = cluster.barrier.name_chain(&Namespace::ROOT, id.segments());
     cluster.commit_txn(|context, random| {
         credential::abandon(context, &key, ChangeOutcome::Interrupted, random)
     });
@@ -370,7 +374,9 @@ fn mount_is_removed_after_its_last_credential() {
         cluster.lookup_lease(&root, &id).unwrap().ttl,
         Some(Ttl::ZERO)
     );
-    let prefix = cluster.barrier.name_chain(path("db").segments());
+    let prefix = cluster
+        .barrier
+        .name_chain(&Namespace::ROOT, path("db").segments());
     cluster.clean_up_prefix(&prefix, 10);
     cluster.commit_txn(|context, random| Ok(mount::finish_unmounts(context, random).unwrap()));
     assert_eq!(mounts(&cluster).len(), 1);

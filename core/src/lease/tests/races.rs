@@ -11,6 +11,7 @@ use crate::{
             ttl, ttl_request,
         },
     },
+    types::Namespace,
 };
 
 fn plan_grant(cluster: &mut TestCluster, caller: &TokenId, lease_path: &str) -> (ViewReadSet, Txn) {
@@ -130,7 +131,9 @@ fn cleanup_never_deletes_a_newer_tombstone() {
     let (mut cluster, root) = TestCluster::with_root(4);
     let id = cluster.grant_default(&root, "a");
     cluster.revoke_leases(&root, "a").unwrap();
-    let prefix = cluster.barrier.name_chain(path("a").segments());
+    let prefix = cluster
+        .barrier
+        .name_chain(&Namespace::ROOT, path("a").segments());
     // Delete the lease but not yet the tombstone. Then plan the tombstone's deletion while the
     // prefix is used and revoked a second time: the two transactions must conflict.
     cluster.clean_up_prefix(&prefix, 2);
@@ -205,12 +208,12 @@ fn an_expiry_is_pending_until_an_entry_is_stamped_with_it() {
     for (committed_time, pending) in [(before, Some(expiry)), (expiry, None)] {
         cluster.store.committed_time = Some(committed_time);
         for token in [&parent, &child] {
-            let view = View::new(&cluster.store, &cluster.barrier);
+            let view = View::root(&cluster.store, &cluster.barrier);
             assert!(identify(cluster.context(&view), token).is_err());
             assert_eq!(view.pending_expiry(), pending);
         }
         // A list reads its later pages through a fork.
-        let view = View::new(&cluster.store, &cluster.barrier);
+        let view = View::root(&cluster.store, &cluster.barrier);
         let found = entry::find(cluster.context(&view.fork()), &lease);
         assert!(found.unwrap().is_none());
         assert_eq!(view.pending_expiry(), pending);

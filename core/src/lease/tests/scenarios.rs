@@ -6,7 +6,7 @@ use crate::{
         CreateRequest, TokenTarget, TtlConfig,
         tests::{ttl, ttl_request},
     },
-    types::{Expiry, limits::LEASE_PAYLOAD_BYTES_MAX},
+    types::{Expiry, Namespace, limits::LEASE_PAYLOAD_BYTES_MAX},
 };
 
 /// Returns a cluster, its root token and two child tokens.
@@ -269,7 +269,9 @@ fn invalid_grants_are_rejected() {
 fn page_token_for_another_prefix_is_rejected() {
     let (mut cluster, root, ann, _) = cluster_with_two_tokens();
     cluster.grant_default(&ann, "a");
-    let elsewhere = cluster.barrier.name_chain(["b", "c"].into_iter());
+    let elsewhere = cluster
+        .barrier
+        .name_chain(&Namespace::ROOT, ["b", "c"].into_iter());
     for caller in [&root, &ann] {
         let listed = cluster.read(|context| {
             let caller = identify(context, caller)?;
@@ -376,6 +378,7 @@ fn payload_is_available_only_with_read_permission() {
 
     let watch_grant = |cluster: &TestCluster, id: &LeaseId| {
         let event = crate::state::Event {
+            namespace: Namespace::ROOT,
             kind: crate::state::EventKind::Granted,
             subject: crate::state::EventSubject::Lease(id.clone()),
             at: cluster.now,

@@ -60,7 +60,7 @@ fn an_event_wakes_the_watches_that_it_matches() {
     }
     cluster.revoke_path(&root, "auth/token/create").unwrap();
 
-    let rows = page(&View::new(&cluster.store, &cluster.barrier), 0, 99).unwrap();
+    let rows = page(&View::root(&cluster.store, &cluster.barrier), 0, 99).unwrap();
     let events: Vec<Event> = rows.into_iter().flat_map(|(_, events)| events).collect();
     assert!(events.len() > 20, "{events:?}");
     for event in &events {

@@ -13,7 +13,7 @@ fn deliveries(
     watched: &mut WatchedTokens,
     after: u64,
 ) -> (Vec<String>, Vec<(u32, TokenNotice)>) {
-    let view = View::new(&cluster.store, &cluster.barrier);
+    let view = View::root(&cluster.store, &cluster.barrier);
     let mut delivered = Vec::new();
     for (_, events) in page(&view, after, 99).unwrap() {
         for event in events {
@@ -67,7 +67,7 @@ fn each_named_token_receives_its_own_events_while_valid() {
         [(2, Denied), (3, Ended), (5, Ended)]
     );
 
-    let start = View::new(&cluster.store, &cluster.barrier).revision();
+    let start = View::root(&cluster.store, &cluster.barrier).revision();
     for (token, path) in [
         (&watcher_token, "one"),
         (&unauthorized, "blind"),
@@ -83,7 +83,7 @@ fn each_named_token_receives_its_own_events_while_valid() {
         (delivered, Vec::new())
     );
 
-    let now = View::new(&cluster.store, &cluster.barrier).revision();
+    let now = View::root(&cluster.store, &cluster.barrier).revision();
     cluster.revoke(&root, TokenTarget::Id(parent)).unwrap();
     assert_eq!(
         deliveries(&cluster, &mut watched_tokens, now),
@@ -119,7 +119,7 @@ fn each_named_token_receives_its_own_events_while_valid() {
     assert_eq!(recheck_all(&mut watched_tokens, &cluster), [(1, Denied)]);
     cluster.write_policy("watcher", watcher);
     assert_eq!(recheck_all(&mut watched_tokens, &cluster), []);
-    let now = View::new(&cluster.store, &cluster.barrier).revision();
+    let now = View::root(&cluster.store, &cluster.barrier).revision();
     let id = cluster.grant_default(&watcher_token, "again");
     cluster.revoke_lease(&watcher_token, &id).unwrap();
     let delivered = vec!["Revoked again".to_owned()];
@@ -129,7 +129,7 @@ fn each_named_token_receives_its_own_events_while_valid() {
     );
     cluster.write_policy("watcher", "");
     assert_eq!(recheck_all(&mut watched_tokens, &cluster), [(1, Denied)]);
-    let now = View::new(&cluster.store, &cluster.barrier).revision();
+    let now = View::root(&cluster.store, &cluster.barrier).revision();
     cluster
         .revoke(&root, TokenTarget::Id(watcher_token))
         .unwrap();
@@ -163,7 +163,7 @@ fn batch_token_revoked_through_its_grandparent_is_reported_immediately() {
         cluster.read(|context| WatchedTokens::open(context, &watch, &[Some(batch)]));
     let mut watched_tokens: WatchedTokens = watched_tokens.unwrap();
     watched_tokens.take_notices();
-    let start = View::new(&cluster.store, &cluster.barrier).revision();
+    let start = View::root(&cluster.store, &cluster.barrier).revision();
     cluster.revoke(&root, TokenTarget::Id(grandparent)).unwrap();
     let expected = vec![(0, TokenNotice::Ended)];
     assert_eq!(

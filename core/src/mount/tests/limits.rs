@@ -68,7 +68,7 @@ fn the_number_of_mounts_is_limited() {
     let (mut cluster, root) = with_mounts(MOUNTS_MAX - 1, "");
     cluster.mount(&root, kv("team-a")).unwrap();
     assert_eq!(reason(cluster.mount(&root, kv("more"))), "TOO_MANY_MOUNTS");
-    let view = View::new(&cluster.store, &cluster.barrier);
+    let view = View::root(&cluster.store, &cluster.barrier);
     for (requested, expected) in [
         ("team/1", Some("team/1")),
         ("team/10/a/b", Some("team/10")),

@@ -5,7 +5,7 @@ use crate::{
         DeletePolicy, ListPolicies, ManagePolicyError, ReadPolicy, ShowCapabilities, WritePolicy,
         capabilities, delete, list, read, write,
     },
-    state::{Policies, PolicyRecord, TemplateOptions, Txn, ViewReadSet, key_of},
+    state::{Policies, PolicyRecord, TemplateOptions, Txn, View, ViewReadSet},
     token::{
         Create, CreateRequest, TokenError, TokenTarget, authorize, create, identify,
         tests::{
@@ -13,7 +13,7 @@ use crate::{
             races::{conflict, plan},
         },
     },
-    types::{ClusterVersion, PolicyName, TokenId},
+    types::{ClusterVersion, Namespace, PolicyName, TokenId},
 };
 
 const TEXT: &str = r#"path "auth/token/create" { capabilities = ["update"] }"#;
@@ -252,8 +252,13 @@ fn idle_tokens_do_not_keep_every_old_version_of_a_policy() {
             let record = PolicyRecord::new(name("large"), text.clone());
             let key = crate::policy::policy_key(&cluster.barrier, &record.name);
             let mut txn = Txn::default();
-            txn.insert::<Policies>(&cluster.barrier, &key, &record, &mut cluster.random)
-                .unwrap();
+            txn.insert_in::<Policies>(
+                &View::root(&cluster.store, &cluster.barrier),
+                &key,
+                &record,
+                &mut cluster.random,
+            )
+            .unwrap();
             cluster.store.commit(txn.into_ops());
 
             let request = CreateRequest {
@@ -369,12 +374,14 @@ fn policy_and_path_with_the_same_name_hash_differently() {
     let (mut cluster, root) = TestCluster::with_root(5);
     put_policy(&mut cluster, &root, "db", TEXT).unwrap();
     let stored: Vec<_> = cluster.store.records().keys().cloned().collect();
-    let path = cluster.barrier.name_chain(["db"].into_iter());
+    let path = cluster
+        .barrier
+        .name_chain(&Namespace::ROOT, ["db"].into_iter());
     let contains_path_hash =
         |key: &[u8]| key.windows(16).any(|part| part == &path.as_bytes()[..16]);
     assert!(!stored.iter().any(|key| contains_path_hash(key)));
     let key = crate::policy::policy_key(&cluster.barrier, &name("db"));
-    assert!(stored.contains(&key_of::<Policies>(&key)));
+    assert!(stored.contains(&cluster.view().key_of::<Policies>(&key)));
 }
 
 #[test]

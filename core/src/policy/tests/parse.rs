@@ -103,7 +103,7 @@ fn parses_expiration_list_and_approval_keys() {
         );
     }
     let cluster = crate::token::tests::TestCluster::new(1);
-    let view = crate::state::View::new(&cluster.store, &cluster.barrier);
+    let view = crate::state::View::root(&cluster.store, &cluster.barrier);
     let context = cluster.context(&view);
     // The lowest limit wins, and zero means no limit.
     let list_rule_with =

@@ -458,7 +458,7 @@ fn only_grants_under_one_quota_contend() {
         <crate::state::LeaseQuotaRemovals as crate::state::Table>::ID,
     ];
     let counters_in_read_set = |sim: &mut Simulation, lease_path: &str| {
-        let view = View::new(&sim.cluster.store, &sim.cluster.barrier);
+        let view = View::root(&sim.cluster.store, &sim.cluster.barrier);
         let context = crate::token::Context {
             view: &view,
             revocations: &sim.cluster.revocations,

@@ -26,6 +26,7 @@ proptest! {
         let lease = LeaseId::issue(Path::parse("db/creds/a").unwrap(), &mut TestRandom::new(1));
         let connection = connection(mount);
         assert_round_trip::<Credentials>(&key, &CredentialRecord {
+                                                    namespace: Namespace::ROOT,
             lease,
             mount: connection.mount,
             connection: "pg".to_owned(),

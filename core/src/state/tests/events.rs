@@ -10,6 +10,7 @@ fn accessor() -> Accessor {
 fn all_kinds() -> Vec<Event> {
     let lease = LeaseId::from_parts(Path::parse("canary/b").unwrap(), &"x".repeat(24)).unwrap();
     let event = |kind, subject| Event {
+        namespace: Namespace::ROOT,
         kind,
         subject,
         at: UnixMillis::new(7),
@@ -58,7 +59,7 @@ fn a_transaction_has_one_row_under_its_own_revision() {
     let events = all_kinds();
     let (store, barrier) = commit_events(&events, 41);
     assert_eq!(store.records().len(), 1);
-    let view = View::new(&store, &barrier);
+    let view = View::root(&store, &barrier);
     let row = view.get::<Events>(&42).unwrap().unwrap();
     assert_eq!(
         (row.value, row.create_revision, row.mod_revision),
@@ -86,7 +87,7 @@ fn row_moved_to_another_revision_is_rejected() {
     let (mut store, barrier) = commit_events(&all_kinds(), 0);
     let row = store.records()[&key_of::<Events>(&1)].clone();
     store.tamper(key_of::<Events>(&2), row);
-    let view = View::new(&store, &barrier);
+    let view = View::root(&store, &barrier);
     assert!(matches!(
         view.get::<Events>(&2),
         Err(ReadError::Malformed { .. })

@@ -37,6 +37,7 @@ fn role_path_and_tuning_encodings_are_stable() {
     };
     let to_hex = |bytes: zeroize::Zeroizing<Vec<u8>>| hex::encode(&*bytes);
     let batch = BatchOwner {
+        namespace: Namespace::ROOT,
         entity: None,
         parent: Some(hash),
         path: "p".into(),
@@ -46,6 +47,7 @@ fn role_path_and_tuning_encodings_are_stable() {
         role: RoleName::parse("r").ok(),
     };
     let lease = LeaseRecord {
+        namespace: Namespace::ROOT,
         id: LeaseId::from_parts(Path::parse("a").unwrap(), &"x".repeat(24)).unwrap(),
         payload: Secret::new(Vec::new()),
         token: hash,

@@ -644,7 +644,7 @@ fn numbers_of_roles_and_policies_are_limited() {
     let (mut cluster, root) = TestCluster::with_root(21);
     let rows = |cluster: &mut TestCluster, table: u8, rows: u64| {
         let mut txn = crate::state::Txn::default();
-        txn.insert_plain::<RowCounts>(&table, &rows).unwrap();
+        txn.insert_plain_in::<RowCounts>(&cluster.view(), &table, &rows);
         cluster.apply(txn);
     };
     rows(&mut cluster, TokenRoles::ID, TOKEN_ROLES_MAX - 1);
@@ -987,7 +987,7 @@ fn request_conflicts_with_revocation_of_its_source_path() {
     let (mut cluster, root) = TestCluster::with_root(13);
     let token = cluster.child(&root, "default");
     let before = cluster.store.clone();
-    let view = View::new(&before, &cluster.barrier);
+    let view = View::root(&before, &cluster.barrier);
     let context = Context {
         view: &view,
         revocations: &cluster.revocations,

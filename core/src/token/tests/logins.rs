@@ -40,8 +40,13 @@ impl TestCluster {
 
     pub(crate) fn write_mounts(&mut self, mounts: Vec<MountRecord>) {
         let mut txn = Txn::default();
-        txn.insert::<Mounts>(&self.barrier, &(), &mounts, &mut self.random)
-            .unwrap();
+        txn.insert_in::<Mounts>(
+            &View::root(&self.store, &self.barrier),
+            &(),
+            &mounts,
+            &mut self.random,
+        )
+        .unwrap();
         self.apply(txn);
     }
 

@@ -29,7 +29,7 @@ pub(crate) fn plan<T, E: std::fmt::Debug>(
     cluster: &mut TestCluster,
     operation: impl FnOnce(Context<'_>, &mut dyn Random) -> Result<Plan<T>, E>,
 ) -> (ViewReadSet, Txn) {
-    let view = View::new(&cluster.store, &cluster.barrier);
+    let view = View::root(&cluster.store, &cluster.barrier);
     let (ttl, now) = (&cluster.ttl, cluster.now);
     let context = Context {
         view: &view,
@@ -309,7 +309,7 @@ fn caller_from_an_older_view_is_revalidated() {
 fn caller_is_revalidated_when_time_advances() {
     let (mut cluster, root) = TestCluster::with_root(6);
     let token = cluster.create(&root, one_hour_request()).unwrap().id;
-    let view = View::new(&cluster.store, &cluster.barrier);
+    let view = View::root(&cluster.store, &cluster.barrier);
     let context_at = |now| Context {
         view: &view,
         revocations: &cluster.revocations,

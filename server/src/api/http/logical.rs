@@ -36,7 +36,7 @@ pub fn mount_type(state: &State, path: &str) -> String {
     let find = || {
         let path = Path::parse_logical(path.trim_end_matches('/')).ok()?;
         let (pinned, keys) = state.try_pin_local()?;
-        let view = View::new(&pinned.state, &keys.barrier);
+        let view = View::root(&pinned.state, &keys.barrier);
         let ttl = state.ttl.load();
         let mount = mount_for_path(pinned.context(&view, &keys, &ttl, &(), None), &path).ok()??;
         Some(mount.backend.clone())

@@ -124,7 +124,7 @@ impl RevocationWorker {
                 .pin_local(Instant::now() + COMMIT_TIMEOUT)
                 .await?;
             let keys = deps.state.keys.get().ok_or_else(Error::sealed)?;
-            let view = View::new(&pinned.state, &keys.barrier);
+            let view = View::root(&pinned.state, &keys.barrier);
 
             let unmounting = keys.cache.mounts.singleton(&view)?;
             let mut unmounting = unmounting.iter().flat_map(|mounts| mounts.iter());
@@ -336,7 +336,7 @@ impl RevocationDeps {
             .pin_local(Instant::now() + COMMIT_TIMEOUT)
             .await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
-        let view = View::new(&pinned.state, &keys.barrier);
+        let view = View::root(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load_full();
         let context = pinned.context(&view, &keys, &ttl, &(), None);
 

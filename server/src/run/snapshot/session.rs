@@ -87,7 +87,7 @@ fn with_context<T>(
     let revocations = Revocations::load(&state).map_err(read_error)?;
     let cache = Cache::default();
     let ttl = TtlConfig::default();
-    let view = View::new(&state, keys.barrier());
+    let view = View::root(&state, keys.barrier());
 
     let result = read(token::Context {
         view: &view,

@@ -93,7 +93,7 @@ impl Attempts {
         let (quorum, has_shares, seal_info) = {
             let pinned = self.state.pin_confirmed(deadline).await?;
             let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
-            let view = View::new(&pinned.state, &keys.barrier);
+            let view = View::root(&pinned.state, &keys.barrier);
             (
                 ShareQuorum::verify(&view, submitted)?,
                 has_shares(&view, kind)?,
@@ -192,7 +192,7 @@ impl Attempts {
                 && let Some(keys) = self.state.keys.get()
             {
                 let state = StateView(view);
-                let view = View::new(&state, &keys.barrier);
+                let view = View::root(&state, &keys.barrier);
                 if candidate.is_installed(&view).unwrap_or(false) {
                     return true;
                 }

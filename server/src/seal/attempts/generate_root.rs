@@ -324,7 +324,7 @@ impl Attempts {
                 && let Some(keys) = self.state.keys.get()
             {
                 let state = StateView(view);
-                let view = View::new(&state, &keys.barrier);
+                let view = View::root(&state, &keys.barrier);
                 let found = view.get::<Tokens>(&keys.barrier.token_hash(id));
                 if found.is_ok_and(|found| found.is_some()) {
                     return true;

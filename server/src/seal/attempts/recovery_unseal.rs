@@ -156,7 +156,7 @@ impl Attempts {
     async fn check_supports_recovery_unseal(&self, requester: &Requester<'_>) -> Result<(), Error> {
         let pinned = self.state.pin_confirmed(requester.deadline).await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
-        Ok(recovery::check_can_enable(&View::new(
+        Ok(recovery::check_can_enable(&View::root(
             &pinned.state,
             &keys.barrier,
         ))?)

@@ -145,7 +145,7 @@ impl Attempts {
         let (has_shares, now): (bool, UnixMillis) = {
             let pinned = self.state.pin_confirmed(requester.deadline).await?;
             let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
-            let view = View::new(&pinned.state, &keys.barrier);
+            let view = View::root(&pinned.state, &keys.barrier);
             (has_shares(&view, kind)?, pinned.now)
         };
 

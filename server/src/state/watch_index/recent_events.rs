@@ -148,7 +148,7 @@ mod tests {
         event::EventTopic,
         state::{EventKind, EventSubject, Op, RestoreMarks, Txn},
         testing::{MemoryStore, TestRandom},
-        types::{Path, UnixMillis},
+        types::{Namespace, Path, UnixMillis},
     };
     use tenure_raft::state::Change;
 
@@ -173,7 +173,7 @@ mod tests {
         }
 
         fn view(&self) -> View<'_> {
-            View::new(&self.store, &self.barrier)
+            View::root(&self.store, &self.barrier)
         }
 
         fn watch(&self) -> Subscription {
@@ -185,6 +185,7 @@ mod tests {
             let mut txn = Txn::default();
             for _ in 0..events {
                 txn.emit(Event {
+                    namespace: Namespace::ROOT,
                     kind: EventKind::Revoked,
                     subject: EventSubject::Prefix(Path::parse(prefix).unwrap()),
                     at: UnixMillis::new(1),

@@ -4,7 +4,7 @@ use tenure_core::{
     barrier::{Keyring, TokenHash},
     state::{Event, EventKind, EventSubject, Op, SecretChange, SecretEvent, SecretOperation, Txn},
     testing::TestRandom,
-    types::{LeaseId, Path},
+    types::{LeaseId, Namespace, Path},
 };
 
 use super::*;
@@ -94,6 +94,7 @@ fn a_lease_event_wakes_only_its_watches_unless_it_is_unreadable() {
     let token = |byte| TokenHash::from_slice(&[byte; 32]).unwrap();
     let mut txn = Txn::default();
     txn.emit(Event {
+        namespace: Namespace::ROOT,
         kind: EventKind::Renewed,
         subject: EventSubject::Lease(LeaseId::issue(Path::parse("a").unwrap(), &mut random)),
         at: UnixMillis::default(),

@@ -78,7 +78,7 @@ async fn stored_version(
     state.check_unsealed().ok()?;
     let pinned = state.pin(confirm, deadline).await.ok()?;
     let keys = state.keys.get()?;
-    let view = View::new(&pinned.state, &keys.barrier);
+    let view = View::root(&pinned.state, &keys.barrier);
     let ttl = state.ttl.load();
     let context = pinned.context(&view, &keys, &ttl, &(), None);
     let mount = mount_for_path(context, mount).ok()??;

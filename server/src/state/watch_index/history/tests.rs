@@ -5,7 +5,7 @@ use tenure_core::{
     event::EventTopic,
     state::{Event, EventKind, EventSubject, Events, RestoreMarks, SecretEvent, SecretEvents, Txn},
     testing::{MemoryStore, TestRandom},
-    types::{LeaseId, Path, UnixMillis},
+    types::{LeaseId, Namespace, Path, UnixMillis},
 };
 
 use super::*;
@@ -34,6 +34,7 @@ impl Node {
             if letter != '-' {
                 let path = Path::parse(&letter.to_string()).unwrap();
                 txn.emit(Event {
+                    namespace: Namespace::ROOT,
                     kind: EventKind::Renewed,
                     subject: EventSubject::Lease(LeaseId::issue(path, &mut random)),
                     at: UnixMillis::default(),
@@ -61,7 +62,7 @@ impl Node {
     }
 
     fn create_segment<T: EventTable>(&self, after: u64) -> Option<Arc<Segment>> {
-        let view = View::new(&self.store, &self.barrier);
+        let view = View::root(&self.store, &self.barrier);
         self.watch("").create_segment::<T>(&view, after).unwrap()
     }
 }
@@ -122,7 +123,7 @@ fn no_watch_of_secrets_skips_an_interruption() {
     let mut node = Node::with_events("");
     let mut txn = Txn::default();
     let change = SecretEvent::MountChanged(Path::parse("kv").unwrap());
-    event::record_secret_event(&View::new(&node.store, &node.barrier), &mut txn, change);
+    event::record_secret_event(&View::root(&node.store, &node.barrier), &mut txn, change);
     node.commit(txn);
 
     let segment = node.create_segment::<SecretEvents>(0).unwrap();

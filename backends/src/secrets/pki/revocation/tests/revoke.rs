@@ -173,7 +173,7 @@ fn mounting_needs_cluster_version_4() {
     let mut cluster = TestCluster::new(1);
     let mut check = |version, name| {
         cluster.store.set_cluster_version(version);
-        let view = View::new(&cluster.store, &cluster.barrier);
+        let view = View::root(&cluster.store, &cluster.barrier);
         reason(check_cluster_version(&view, MountKind::Secrets, name))
     };
     assert_eq!(check(ClusterVersion::V3, "pki"), "CLUSTER_VERSION_TOO_LOW");
