@@ -1,6 +1,7 @@
 //! An in-memory cluster for backend tests. Requests follow the same steps as in the pipeline.
 
 mod mfa;
+mod namespaces;
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
@@ -334,7 +335,10 @@ impl TestCluster {
         if let Some(attempt) = calls.login.record_outcome(error, self.now) {
             let failed = Arc::clone(&self.failed_logins);
             let locked = self.commit(|context, random| {
-                let txn = lock(context, &attempt, &failed, random)?;
+                // The server's background jobs start in the root namespace.
+                let txn = context.in_namespace(&Namespace::ROOT, |context| {
+                    lock(context, &attempt, &failed, random)
+                })?;
                 Ok::<_, RequestError>(Plan { txn, response: () })
             });
             locked.unwrap();
@@ -370,13 +374,13 @@ impl TestCluster {
                 });
                 ExternalResult::ApiQueries(responses.collect())
             }
-            ExternalCall::GoogleIdentity(_) => {
+            ExternalCall::GoogleIdentity(..) => {
                 ExternalResult::GoogleIdentity(self.google_identity.clone())
             }
             ExternalCall::ActiveApiAddress => {
                 ExternalResult::ActiveApiAddress(Some("https://tenure.test".to_owned()))
             }
-            ExternalCall::ServiceAccount => {
+            ExternalCall::ServiceAccount(_) => {
                 ExternalResult::ServiceAccount(self.service_account.clone())
             }
             ExternalCall::Database(_) => ExternalResult::Database(self.database.clone()),
@@ -428,7 +432,9 @@ impl TestCluster {
                 limit: 2,
             };
             let outcome = self.execute(|context, random, calls| {
-                let planned = run_periodic(context, mount, page, random, calls)?;
+                let planned = context.in_namespace(&Namespace::ROOT, |context| {
+                    run_periodic(context, mount, page, random, calls)
+                })?;
                 Ok(Plan {
                     txn: planned.txn,
                     response: planned.reply.next_page,

@@ -4,6 +4,8 @@
 mod declarations;
 mod example_engine;
 mod many_policies;
+mod namespaces;
+mod node_access;
 mod record;
 mod resources;
 mod rollback;
@@ -41,7 +43,11 @@ const VERBS: [Verb; 6] = [
 
 /// Returns a cluster with the backend mounted, and the mount path.
 fn cluster_with(backend: &'static Backend) -> (TestCluster, String) {
-    let mut cluster = TestCluster::new(1);
+    mount_in(TestCluster::new(1), backend)
+}
+
+/// Like [`cluster_with`], in the current namespace of `cluster`.
+fn mount_in(mut cluster: TestCluster, backend: &'static Backend) -> (TestCluster, String) {
     let mount_path = match backend.kind {
         _ if backend.name == "password-policy" => return (cluster, PASSWORD_POLICIES.to_owned()),
         _ if backend.name == "tools" => return (cluster, TOOLS.to_owned()),

@@ -68,7 +68,7 @@ pub struct LockedUser {
 
 /// Returns a page of currently locked users, for one auth method or for all, and the next page's
 /// token, which is empty on the last page. Each page scans a bounded number of lock records,
-/// including expired ones.
+/// including expired ones. Users of descendant namespaces are not included.
 ///
 /// # Errors
 /// Fails if the state cannot be read or the page token is invalid.
@@ -97,7 +97,7 @@ pub fn locked_users(
         let prefix = [mount.id.as_bytes().as_slice(), &[Failures::KIND]].concat();
         let (mut start, end) = range_of::<BackendRows>(&prefix);
         if let Some(after) = after.filter(|after| after.mount == mount.id) {
-            start = successor(&key_of::<BackendRows>(&after));
+            start = start.max(successor(&key_of::<BackendRows>(&after)));
         }
 
         let rules = LockoutRules::for_mount(mount);

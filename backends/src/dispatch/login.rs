@@ -122,12 +122,9 @@ impl LoginPlan<'_> {
         let mut constraints = admission.response.mfa_constraints()?;
 
         // Changes to an existing entity also affect its other tokens, so they wait for the code.
+        let enforcements = &context.cache.mfa_enforcements;
         if !admission.txn.is_empty()
-            && context
-                .cache
-                .mfa_enforcements
-                .singleton(context.view)?
-                .is_some()
+            && (!constraints.is_empty() || enforcements.singleton(context.view)?.is_some())
         {
             match identity::read(context, &entity)? {
                 None => {
@@ -201,7 +198,7 @@ impl LoginPlan<'_> {
                 "login at {} denied: its name differs only in case from the alias of entity \
                  {entity}, and would avoid the login enforcement {enforcement:?}; enable \
                  case_insensitive_aliases, or create an alias if it is another user",
-                mount.path.as_str()
+                Scope::for_mount(self.context, mount).full_mount_path()
             ))),
         }
     }

@@ -8,6 +8,7 @@ pub(crate) mod locked_users;
 pub(crate) mod login;
 pub(crate) mod login_result;
 pub(crate) mod names;
+pub(crate) mod namespaces;
 pub(crate) mod periodic;
 pub(crate) mod rehearsal;
 pub(crate) mod renewal;

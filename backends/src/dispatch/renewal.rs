@@ -2,10 +2,10 @@
 
 use tenure_core::{
     identity::{self, EntityLookup},
-    mount::identity_mount,
+    mount::{identity_mount, with_mount},
     random::Random,
     request_error::RequestError,
-    state::{LoginRecord, Txn},
+    state::{LoginRecord, MountRecord, Txn},
     token::{Context, TokenParams},
 };
 
@@ -31,7 +31,8 @@ pub struct RenewedLogin {
     pub after_commit: AfterCommit,
 }
 
-/// Revalidates a login when its token is renewed.
+/// Revalidates a login when its token is renewed. The auth method runs in its own namespace, even
+/// if an ancestor renews the token.
 ///
 /// # Errors
 /// Fails if the auth method no longer accepts the user. Call this inside
@@ -42,10 +43,21 @@ pub fn renew_login(
     random: &mut dyn Random,
     calls: &ExternalCalls,
 ) -> Result<RenewedLogin, RequestError> {
-    let mounts = context.cache.mounts.singleton(context.view)?;
-    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    let mount = mounts.find(|mount| mount.id == login.mount);
-    let (Some(mount), Some(logins)) = (mount, mount.and_then(LoginSupport::for_mount)) else {
+    let renewed = with_mount(context, login.mount, |context, mount| {
+        renew_at_mount(context, mount, login, random, calls)
+    })?;
+
+    Ok(renewed.transpose()?.unwrap_or_default())
+}
+
+fn renew_at_mount(
+    context: Context<'_>,
+    mount: &MountRecord,
+    login: &LoginRecord,
+    random: &mut dyn Random,
+    calls: &ExternalCalls,
+) -> Result<RenewedLogin, RequestError> {
+    let Some(logins) = LoginSupport::for_mount(mount) else {
         return Ok(RenewedLogin::default());
     };
 

@@ -11,6 +11,7 @@ use tenure_core::{
     types::{Path, limits::SECRET_DATA_BYTES_MAX, split_segments},
 };
 
+use super::namespaces::check_namespace;
 use crate::framework::{
     backend::{self, Backend, Endpoint, LoginSupport, Reply, Verb},
     errors::too_large,
@@ -324,7 +325,7 @@ impl<'a> Target<'a> {
 }
 
 /// Strips the optional trailing slash from a list path.
-fn without_slash(path: &str, verb: Verb) -> &str {
+pub(super) fn without_slash(path: &str, verb: Verb) -> &str {
     match path.strip_suffix('/') {
         Some(prefix) if verb.is_list() => prefix,
         _ => path,
@@ -365,6 +366,8 @@ impl<'a> ResolvedEndpoint<'a> {
         // The backend type may be unknown to this node if a node with a newer release created the
         // mount.
         let backend = Backend::for_mount(&route.mount).ok_or(MountError::NotFound)?;
+        check_namespace(context.namespace(), backend.kind, backend.name)?;
+
         let (endpoint, mut captures) = backend.endpoint(verb, &segments)?;
         backend.normalize(
             &Scope::for_mount(context, &route.mount),

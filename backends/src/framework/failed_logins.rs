@@ -14,7 +14,7 @@ use std::{
 use tenure_core::{
     barrier::NameHash,
     state::MountRecord,
-    types::{MountId, Ttl, UnixMillis},
+    types::{MountId, Namespace, Ttl, UnixMillis},
 };
 
 use crate::limits::{FAILED_LOGIN_NAMES_MAX, LOGIN_FAILURES_MAX, LOGIN_LOCK_SECONDS};
@@ -86,7 +86,8 @@ impl Failures {
 #[derive(Clone)]
 pub struct LoginAttempt {
     pub(crate) mount: MountId,
-    /// The auth method's path, for the log.
+    pub(crate) namespace: Namespace,
+    /// The auth method's path from the root namespace, for the log.
     pub mount_path: String,
     /// The user or role name, for the log. Unlike `name`, it is never a secret.
     pub display_name: String,
@@ -105,6 +106,18 @@ pub struct LoginAttempt {
 }
 
 impl LoginAttempt {
+    /// Returns how long a count resists eviction. All namespaces share the table, so only the root's
+    /// settings can extend this.
+    fn retention(&self, rules: &LockoutRules) -> Ttl {
+        let needed = rules.lock_duration.max(rules.counter_reset);
+
+        if self.namespace.is_root() {
+            needed
+        } else {
+            needed.min(DEFAULT_LOCK_DURATION)
+        }
+    }
+
     /// Returns whether a committed lock is in effect.
     pub(crate) fn is_locked(&self, now: UnixMillis) -> bool {
         let rules = self.rules.as_ref();
@@ -120,7 +133,7 @@ struct FailureSlot {
     // A nested `Failures` would add eight bytes of padding to every slot.
     count: u32,
     last_failure_ms: u64,
-    /// When both the lock and the count have expired.
+    /// When the slot stops resisting eviction.
     expires_at: UnixMillis,
     /// The revision from which the committed lock replaces this count.
     stored_at: Option<NonZeroU64>,
@@ -232,7 +245,7 @@ impl FailedLogins {
                 exists: attempt.exists,
                 count: failures.count,
                 last_failure_ms: failures.last_failure_ms,
-                expires_at: now.saturating_add(rules.lock_duration.max(rules.counter_reset)),
+                expires_at: now.saturating_add(attempt.retention(&rules)),
                 stored_at,
             };
             failures.is_locked(&rules, now) && !slot_failures.is_locked(&rules, now)
@@ -279,6 +292,7 @@ mod tests {
         let bytes = [number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes(); 2].concat();
         LoginAttempt {
             mount,
+            namespace: Namespace::ROOT,
             mount_path: String::new(),
             display_name: String::new(),
             name: String::new(),
@@ -288,6 +302,31 @@ mod tests {
             stored_failures: Failures::default(),
             revision: 0,
         }
+    }
+
+    #[test]
+    fn a_namespace_cannot_occupy_slots_for_longer_than_the_default() {
+        let failed = FailedLogins::default();
+        let start = UnixMillis::new(1);
+        let attempt = LoginAttempt {
+            namespace: TestCluster::in_tenant(1).namespace,
+            rules: Some(LockoutRules {
+                counter_reset: Ttl::from_seconds(86_400).unwrap(),
+                ..RULES
+            }),
+            ..login_attempt(MountId::from_slice(&[1; 16]).unwrap(), 1)
+        };
+
+        failed.record_failure(&attempt, start);
+
+        let later = start.saturating_add(DEFAULT_LOCK_DURATION);
+        assert!(failed.with_set(attempt.hash, |set| {
+            set.iter().all(|slot| slot.weight(later) == 0)
+        }));
+        assert_eq!(
+            failed.remaining_failures(&attempt, later),
+            RULES.threshold - 1
+        );
     }
 
     #[test]

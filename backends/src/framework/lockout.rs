@@ -57,7 +57,8 @@ impl Request<'_> {
         let stored = self.get::<Failures>(name)?;
         let attempt = LoginAttempt {
             mount,
-            mount_path: format!("{}/", self.mount.path.as_str()),
+            namespace: context.namespace().clone(),
+            mount_path: self.full_mount_path() + "/",
             display_name: display_name.to_owned(),
             name: name.to_owned(),
             exists,
@@ -168,7 +169,8 @@ impl LoginTracker {
 }
 
 /// Plans the transaction that locks a user on every node. It is empty if the auth method was
-/// disabled, or if the name was unlocked and `failed_logins` no longer has its count.
+/// disabled, or if the name was unlocked and `failed_logins` no longer has its count. The context
+/// can be in any namespace.
 pub fn lock(
     context: Context<'_>,
     attempt: &LoginAttempt,
@@ -176,7 +178,8 @@ pub fn lock(
     random: &mut dyn Random,
 ) -> Result<Txn, RequestError> {
     let mut txn = Txn::default();
-    let mounts = context.cache.mounts.singleton(context.view)?;
+    let view = context.view.in_namespace(&attempt.namespace);
+    let mounts = context.cache.mounts.singleton(&view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     // Read the row so that a concurrent unlock, which deletes it, conflicts with this transaction.
     let key = BackendKey::new(

@@ -128,6 +128,45 @@ impl Scope<'_> {
         decode(&row.value).map(Some)
     }
 
+    /// Returns the key prefix of the records in a group, or else of all records of the type.
+    fn key_prefix<R: Record>(&self, group: Option<&str>) -> Vec<u8> {
+        let mut prefix = [self.mount.id.as_bytes().as_slice(), &[R::KIND]].concat();
+        if let Some(group) = group {
+            prefix.extend(self.key::<R>(group.into()).name.as_bytes());
+        }
+        prefix
+    }
+
+    /// Returns all records of a type that has no groups, with their names, sorted by name. Use it
+    /// only for records that operators create, such as roles.
+    ///
+    /// # Errors
+    /// Fails if the state cannot be read.
+    pub fn all_records<R: Record>(&self) -> Result<Vec<(String, R)>, RequestError> {
+        let prefix = self.key_prefix::<R>(None);
+        let (mut start, end) = range_of::<BackendRows>(&prefix);
+        let mut records = Vec::new();
+        loop {
+            let range = (start, end.clone());
+            let rows = self
+                .context
+                .view
+                .scan::<BackendRows>(range, PAGE_ROWS_MAX)?;
+            let Some(last) = rows.last() else {
+                break;
+            };
+
+            start = successor(&key_of::<BackendRows>(&last.key));
+            for row in rows {
+                let record = decode::<R>(&row.value)?;
+                records.push((row.value.name, record));
+            }
+        }
+
+        records.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        Ok(records)
+    }
+
     /// Returns the revision that created the named record.
     pub(crate) fn create_revision<R: Record>(&self, name: &str) -> Result<Option<u64>, ReadError> {
         let key = self.key::<R>(name.into());
@@ -193,15 +232,6 @@ impl Request<'_> {
         self.txn.delete_range(range_of::<BackendRows>(&prefix));
     }
 
-    /// Returns the key prefix of the records in a group, or else of all records of the type.
-    fn key_prefix<R: Record>(&self, group: Option<&str>) -> Vec<u8> {
-        let mut prefix = [self.mount.id.as_bytes().as_slice(), &[R::KIND]].concat();
-        if let Some(group) = group {
-            prefix.extend(self.key::<R>(group.into()).name.as_bytes());
-        }
-        prefix
-    }
-
     /// Returns the key of the record whose name has this hash. In a group, the key's `name` is the
     /// group's hash, and its `member` the record's.
     fn key_for_hash<R: Record>(&self, group: Option<&str>, hash: NameHash) -> BackendKey {
@@ -213,36 +243,6 @@ impl Request<'_> {
             name: group.unwrap_or(hash),
             member: group.map(|_| hash),
         }
-    }
-
-    /// Returns all records of a type that has no groups, with their names, sorted by name. Use it
-    /// only for records that operators create, such as roles.
-    ///
-    /// # Errors
-    /// Fails if the state cannot be read.
-    pub fn all_records<R: Record>(&self) -> Result<Vec<(String, R)>, RequestError> {
-        let prefix = self.key_prefix::<R>(None);
-        let (mut start, end) = range_of::<BackendRows>(&prefix);
-        let mut records = Vec::new();
-        loop {
-            let range = (start, end.clone());
-            let rows = self
-                .context
-                .view
-                .scan::<BackendRows>(range, PAGE_ROWS_MAX)?;
-            let Some(last) = rows.last() else {
-                break;
-            };
-
-            start = successor(&key_of::<BackendRows>(&last.key));
-            for row in rows {
-                let record = decode::<R>(&row.value)?;
-                records.push((row.value.name, record));
-            }
-        }
-
-        records.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-        Ok(records)
     }
 
     /// Returns up to `limit` records from `cursor`, which is empty at first. Without a group, it

@@ -8,6 +8,7 @@ use tenure_core::{
         GrantedLease, LeaseInfo,
         credential::{self, LocalCredential, NewCredential},
     },
+    policy::Identity,
     random::Random,
     request_error::RequestError,
     state::{MountRecord, Txn},
@@ -25,6 +26,7 @@ use super::{
         HttpResponse, HttpsRequest, KeyComputation, OutboundCall, Pending, ServiceAccount,
     },
     follow_up::{AfterCommit, CreateCredential, FollowUp, PendingCredential},
+    node_access::{NodeAccess, NodeResource},
     pattern::Capture,
     values::Body,
 };
@@ -41,7 +43,8 @@ const NOT_COMPUTED: RequestError = RequestError::new(
 pub struct Scope<'a> {
     /// The view of the stored state, the token revocations, the TTL limits and the current time.
     pub context: Context<'a>,
-    /// The authenticated caller, or `None` for a login.
+    /// The authenticated caller, or `None` for a login. It may belong to an ancestor of the mount's
+    /// namespace, so use [`Self::caller_identity`] for its entity.
     pub caller: Option<&'a CallerToken>,
     /// The mount that serves the path.
     pub mount: &'a MountRecord,
@@ -49,6 +52,11 @@ pub struct Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
+    /// Returns the mount's access to the node's own identity and files, if it has any.
+    pub fn node_access(&self) -> Option<NodeAccess> {
+        NodeAccess::for_view(self.context.view)
+    }
+
     /// Creates a scope without a caller or a path, for reading the mount's settings.
     pub(crate) fn for_mount(context: Context<'a>, mount: &'a MountRecord) -> Self {
         Self {
@@ -57,6 +65,58 @@ impl<'a> Scope<'a> {
             mount,
             captures: &[],
         }
+    }
+
+    /// Returns the caller's entity, if it has one in the mount's namespace. The names, groups and
+    /// metadata of an ancestor's entity could equal those of a local one.
+    pub fn caller_identity(&self) -> Option<Identity> {
+        let entry = self.caller?.entry();
+
+        if entry.record().namespace == *self.context.namespace() {
+            entry.identity()
+        } else {
+            None
+        }
+    }
+
+    /// Like [`Self::caller_identity`], but fails without an entity. `problem` is the message for a
+    /// token of the mount's namespace.
+    pub(crate) fn require_identity(&self, problem: &'static str) -> Result<Identity, RequestError> {
+        let token = self.caller.map(|caller| caller.entry().record());
+        if token.is_some_and(|token| token.namespace != *self.context.namespace()) {
+            return Err(RequestError::invalid(
+                "the token belongs to a parent namespace, and has no entity in this one; log in \
+                 with an auth method of this namespace",
+            ));
+        }
+
+        self.caller_identity()
+            .ok_or_else(|| RequestError::invalid(problem))
+    }
+
+    /// Returns the caller's display name. That of an ancestor's token starts with its namespace, as
+    /// in `/shop/userpass-ann`.
+    pub(crate) fn caller_display_name(&self) -> String {
+        let Some(token) = self.caller.map(|caller| caller.entry().record()) else {
+            return String::new();
+        };
+
+        let name = token.display_name.as_str();
+        if token.namespace == *self.context.namespace() {
+            name.to_owned()
+        } else {
+            format!("/{}{name}", token.namespace.path())
+        }
+    }
+
+    /// Returns the ID of the mount's namespace, as responses show it.
+    pub(crate) fn namespace_id(&self) -> String {
+        self.context.namespace().id().to_string()
+    }
+
+    /// Returns the mount's path from the root namespace.
+    pub(crate) fn full_mount_path(&self) -> String {
+        [self.context.namespace().path(), self.mount.path.as_str()].concat()
     }
 
     /// Returns the name that a variable captured, in the form that policies authorized.
@@ -288,8 +348,9 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails while the result is pending (see [`Self::call_external`]).
-    pub fn service_account(&self) -> Result<Option<&'a ServiceAccount>, Pending> {
-        Ok(match self.call_external(ExternalCall::ServiceAccount)? {
+    pub fn service_account(&self, node: NodeAccess) -> Result<Option<&'a ServiceAccount>, Pending> {
+        let call = ExternalCall::ServiceAccount(node);
+        Ok(match self.call_external(call)? {
             ExternalResult::ServiceAccount(account) => account.as_ref(),
             _ => None,
         })
@@ -320,6 +381,12 @@ impl<'a> Request<'a> {
     /// Fails while the result is pending (see [`Self::call_external`]), or if AWS rejects the call
     /// or is unreachable.
     pub fn call_aws(&self, call: AwsCall) -> Result<&'a AwsValues, RequestError> {
+        if call.account.keys.is_none() {
+            NodeResource::AwsCredentials
+                .require(call.account.node)
+                .map_err(|problem| RequestError::argument("access_key", problem))?;
+        }
+
         match self.call_external(ExternalCall::Aws(Box::new(call)))? {
             ExternalResult::Aws(AwsOutcome::Done(values)) => Ok(values),
             ExternalResult::Aws(AwsOutcome::Refused { code, message }) => {

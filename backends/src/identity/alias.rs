@@ -9,7 +9,6 @@ use tenure_core::{
 };
 
 use super::{
-    NAMESPACE_ID,
     fields::{self, CANONICAL_ID, CUSTOM_METADATA, MOUNT_ACCESSOR, NAME, meta, non_empty_text},
     list_with_details, meta_json,
 };
@@ -109,7 +108,7 @@ pub(super) fn to_json(
     data["creation_time"] = json!(time(alias.created));
     data["last_update_time"] = json!(time(alias.updated));
     data["merged_from_canonical_ids"] = Value::Null;
-    data["namespace_id"] = json!(NAMESPACE_ID);
+    data["namespace_id"] = json!(scope.namespace_id());
 
     Ok(data)
 }

@@ -11,7 +11,7 @@ use tenure_core::{
 };
 
 use super::{
-    NAMESPACE_ID, alias,
+    alias,
     fields::{
         self, ALIASES_TO_KEEP, Criterion, DISABLED, FORCE, FROM_ENTITIES, METADATA, TO_ENTITY,
     },
@@ -159,7 +159,7 @@ fn reply(request: &Request<'_>, entity: Arc<EntityRecord>) -> Result<Reply, Requ
         "metadata": meta_json(&entity.metadata),
         "mfa_method_ids": mfa::enrolled_methods(request, &methods, entity.id)?,
         "name": entity.name,
-        "namespace_id": NAMESPACE_ID,
+        "namespace_id": request.namespace_id(),
         "policies": entity.policies.items(),
     });
     Ok(Reply::json(data.to_string()))

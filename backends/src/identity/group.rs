@@ -11,7 +11,7 @@ use tenure_core::{
 };
 
 use super::{
-    NAMESPACE_ID, alias,
+    alias,
     fields::{self, Criterion, GROUP_TYPE, MEMBER_ENTITIES, MEMBER_GROUPS, METADATA},
     ids_or_null, list_by, list_with_details, meta_json,
 };
@@ -130,7 +130,7 @@ fn reply(scope: &Scope<'_>, group: &GroupRecord) -> Result<Reply, RequestError> 
         "metadata": meta_json(&group.metadata),
         "modify_index": group.modify_index,
         "name": group.name,
-        "namespace_id": NAMESPACE_ID,
+        "namespace_id": scope.namespace_id(),
         "parent_group_ids": ids_or_null(&parents),
         "policies": group.policies.items(),
         "type": if group.external { "external" } else { "internal" },

@@ -14,7 +14,9 @@ pub(crate) mod oidc;
 mod tests;
 
 use serde_json::Value;
-use tenure_core::{identity, request_error::RequestError, state::Table, types::Meta};
+use tenure_core::{
+    identity, mount::index_identity_mount, request_error::RequestError, state::Table, types::Meta,
+};
 
 use self::fields::{ALIAS, ENTITY, GROUP, GROUP_ALIAS, LOOKUP, MERGE};
 pub use self::oidc::DEFAULT_KEY;
@@ -272,13 +274,14 @@ const ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-/// Deletes expired logins, and then rotates the signing keys that are due.
+/// Deletes expired logins and unusable MFA secrets, and then rotates the signing keys that are due.
 fn run_periodic(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     /// The page token while logins are deleted. No key has this name.
     const LOGINS_PAGE: &str = "/";
 
     if matches!(request.page.after, "" | LOGINS_PAGE) {
         request.delete_expired::<mfa::PendingLogin>()?;
+        mfa::delete_orphaned_enrollments(request)?;
         if !request.txn.is_empty() {
             return Ok(Reply {
                 next_page: LOGINS_PAGE.to_owned(),
@@ -292,8 +295,13 @@ fn run_periodic(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     oidc::rotate_due(request)
 }
 
-/// The value of `namespace_id` in responses.
-const NAMESPACE_ID: &str = "root";
+/// Makes the active node run [`run_periodic`] in the request's namespace from now on. It skips the
+/// namespaces that have never had such work.
+fn enable_periodic(request: &mut Request<'_>) -> Result<(), RequestError> {
+    let view = request.context.view;
+    index_identity_mount(view, &mut request.txn, request.random)?;
+    Ok(())
+}
 
 /// Lists a page of entities or groups, using `names` to produce the keys for each.
 fn list_by<T: Table>(

@@ -9,11 +9,54 @@ use super::ResolvedEntity;
 use crate::{
     state::{MfaEnforcement, MountRecord, ReadError},
     token::Context,
+    types::Namespace,
 };
 
-/// The IDs of MFA methods, by the name of their enforcement. A login needs a code of one method
-/// from each set.
-pub type MfaConstraints = BTreeMap<String, BTreeSet<String>>;
+/// The IDs of MFA methods, by their enforcement, to whose namespace they belong. A login needs a
+/// code of one method from each set.
+pub type MfaConstraints = BTreeMap<EnforcementKey, BTreeSet<String>>;
+
+/// Identifies an enforcement. A name is not enough, because a namespace could then replace an
+/// ancestor's enforcement.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct EnforcementKey {
+    /// The enforcement's name, which has no slash.
+    pub name: String,
+    /// The namespace that defines it.
+    pub namespace: Namespace,
+}
+
+impl EnforcementKey {
+    /// Returns the key of an enforcement in the context's namespace.
+    pub fn local(context: Context<'_>, name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            namespace: context.namespace().clone(),
+        }
+    }
+
+    /// Returns a name that is unique in `namespace`, such as `/shop/staff` for an inherited one.
+    pub fn name_in(&self, namespace: &Namespace) -> String {
+        if self.namespace == *namespace {
+            self.name.clone()
+        } else {
+            format!("/{}{}", self.namespace.path(), self.name)
+        }
+    }
+
+    /// Reverses [`Self::name_in`].
+    pub fn parse(text: &str, namespace: &Namespace) -> Option<Self> {
+        let name = text.rsplit('/').next()?;
+
+        namespace
+            .self_and_ancestors()
+            .map(|owner| Self {
+                name: name.to_owned(),
+                namespace: owner,
+            })
+            .find(|key| key.name_in(namespace) == text)
+    }
+}
 
 /// The targets of an enforcement. The IDs are generic, so that clients can apply the server's rule
 /// to a planned configuration, or to that of another server.
@@ -50,7 +93,7 @@ impl<Entity: Ord, Group: Ord> MfaTargets<'_, Entity, Group> {
 }
 
 /// Returns the constraints on a login at `mount`. Without an entity, returns those that apply to
-/// all of the mount's users.
+/// all of the mount's users. An ancestor's enforcement applies if it targets the mount's type.
 ///
 /// # Errors
 /// Fails if storage cannot be read.
@@ -59,17 +102,40 @@ pub fn mfa_constraints(
     mount: &MountRecord,
     entity: Option<&ResolvedEntity>,
 ) -> Result<MfaConstraints, ReadError> {
+    let mut constraints = MfaConstraints::new();
+    add_matching(context, &mut constraints, |enforcement| {
+        covers(enforcement, mount, entity)
+    })?;
+
+    for ancestor in context.namespace().self_and_ancestors().skip(1) {
+        context.in_namespace(&ancestor, |context| {
+            add_matching(context, &mut constraints, |enforcement| {
+                enforcement.mount_types.contains(&mount.backend)
+            })
+        })?;
+    }
+
+    Ok(constraints)
+}
+
+/// Adds the matching enforcements of the context's namespace.
+fn add_matching(
+    context: Context<'_>,
+    constraints: &mut MfaConstraints,
+    is_match: impl Fn(&MfaEnforcement) -> bool,
+) -> Result<(), ReadError> {
     let Some(all) = context.cache.mfa_enforcements.singleton(context.view)? else {
-        return Ok(MfaConstraints::new());
+        return Ok(());
     };
 
-    let matching = all
-        .iter()
-        .filter(|(_, enforcement)| covers(enforcement, mount, entity));
+    for (name, enforcement) in all.iter() {
+        if is_match(enforcement) {
+            let key = EnforcementKey::local(context, name);
+            constraints.insert(key, enforcement.method_ids.clone());
+        }
+    }
 
-    Ok(matching
-        .map(|(name, enforcement)| (name.clone(), enforcement.method_ids.clone()))
-        .collect())
+    Ok(())
 }
 
 fn covers(

@@ -11,6 +11,8 @@
 //! Disabling or deleting an entity causes its tokens to be rejected from that commit on. The tokens
 //! remain stored until they expire, so that operators can still look them up.
 //!
+//! Each namespace has its own entities and groups. An ID from another one is unknown.
+//!
 //! This module does no authorization. Requests under `identity/` are authorized like those to any
 //! other mount.
 
@@ -35,7 +37,7 @@ mod tests;
 
 pub use alias::{AliasChange, auth_mount, delete_alias, find_alias, write_alias};
 pub(crate) use alias::{find_or_create, log_in, renew_login};
-pub use enforcement::{MfaConstraints, MfaTargets, mfa_constraints};
+pub use enforcement::{EnforcementKey, MfaConstraints, MfaTargets, mfa_constraints};
 pub use entity::{EntityChange, WrittenEntity, delete, write};
 pub use group::{GroupChange, GroupLookup, WrittenGroup, delete_group, find_group, write_group};
 pub use group_alias::{GroupAliasChange, delete_group_alias, write_group_alias};

@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use super::{
-    GroupLookup, MfaConstraints, find_group, membership::read_rows, mfa_constraints,
-    table::read_or_merged,
+    EnforcementKey, GroupLookup, MfaConstraints, find_group, membership::read_rows,
+    mfa_constraints, table::read_or_merged,
 };
 use crate::{
     state::{GroupMembers, Member, MfaEnforcement, MountRecord, ReadError},
@@ -53,8 +53,9 @@ pub fn find_enforced_spelling(
     let unavoidable = mfa_constraints(context, mount, None)?;
     let (matched, avoided): (Vec<_>, Vec<_>) = all
         .iter()
-        .filter(|(name, _)| !unavoidable.contains_key(*name))
-        .partition(|(name, _)| own.contains_key(*name));
+        .map(|(name, enforcement)| (EnforcementKey::local(context, name), enforcement))
+        .filter(|(key, _)| !unavoidable.contains_key(key))
+        .partition(|(key, _)| own.contains_key(key));
 
     // The members stay out of the read set, or their logins could keep this one from committing.
     // A concurrent change to them has the same result as one just after the login.
@@ -71,8 +72,8 @@ pub fn find_enforced_spelling(
     };
 
     // The avoided ones come first, because the others skip groups, which are visited only once.
-    for (name, enforcement) in avoided.into_iter().chain(matched) {
-        let result = search.visit_targets(name, enforcement, own.contains_key(name))?;
+    for (key, enforcement) in avoided.into_iter().chain(matched) {
+        let result = search.visit_targets(&key.name, enforcement, own.contains_key(&key))?;
         if result != SpellingSearch::NotFound {
             return Ok(result);
         }

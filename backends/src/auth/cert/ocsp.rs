@@ -109,7 +109,7 @@ impl OcspSettings {
             request.log_warning(format!(
                 "ocsp_fail_open accepted a certificate without its OCSP status, because a \
                  responder is unreachable or failing (mount {}, serial number {})",
-                request.mount.path.as_str(),
+                request.full_mount_path(),
                 leaf.fields.serial,
             ));
             return Ok(Status::Good);

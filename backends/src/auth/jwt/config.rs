@@ -103,9 +103,10 @@ record! {
         #[prost(string, tag = 12)]
         pub default_role: String =
             Text.compared_as(Comparison::ANY_CASE), check(|_, name| Ok(name.to_lowercase()));
-        /// Stored for compatibility, and kept if omitted. It has no effect without namespaces.
+        /// Whether a `namespace` parameter of `redirect_uri` moves into the OIDC state, so that the
+        /// provider needs only one redirect URI. Kept if omitted. No effect in the root namespace.
         #[prost(bool, tag = 13)]
-        namespace_in_state: bool = Bool.default("true");
+        pub namespace_in_state: bool = Bool.default("true");
         /// Settings for fetching groups from the provider's API, which is "azure" or "gsuite" in
         /// the member provider.
         #[prost(message, required, tag = 16)]
@@ -418,7 +419,8 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
     }
 
-    warnings.extend(config.provider_config.check(config.google_key.expose())?);
+    let google_key = config.google_key.expose();
+    warnings.extend(config.provider_config.check(request, google_key)?);
     if !request
         .boolean(&Config::FIELD.skip_jwks_validation)?
         .unwrap_or_default()

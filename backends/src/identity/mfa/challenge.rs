@@ -5,14 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 use tenure_core::{
-    identity::MfaConstraints,
+    identity::{EnforcementKey, MfaConstraints},
     request_error::RequestError,
     state::{MfaEnforcements, ReadError, Table},
-    types::EntityId,
+    types::{EntityId, Namespace},
 };
 
 use super::{
     enrollment::{Enrollment, Verdict},
+    inheritance::read_from,
     method::{Method, TOTP},
 };
 use crate::{
@@ -23,6 +24,7 @@ use crate::{
 
 /// A login's constraints, with their methods and the entity's secrets.
 pub(crate) struct Challenge<'a> {
+    namespace: Namespace,
     entity: String,
     constraints: &'a MfaConstraints,
     /// By the ID of their method.
@@ -39,26 +41,33 @@ pub(crate) struct CodeCheck {
 
 struct Factor {
     method: Method,
+    /// The depth of the method's namespace.
+    depth: usize,
     enrollment: Option<Enrollment>,
     /// `None` unless the entity is enrolled and has sent a code.
     verdict: Option<Verdict>,
 }
 
 impl<'a> Challenge<'a> {
-    /// Reads the records from the identity mount.
+    /// Reads the records from the identity mount, and each method from its enforcement's namespace.
     pub fn load(
         scope: &Scope<'_>,
         entity: EntityId,
         constraints: &'a MfaConstraints,
     ) -> Result<Self, RequestError> {
         let entity = entity.to_string();
-        let ids: BTreeSet<_> = constraints.values().flatten().collect();
+        let owners: BTreeMap<_, _> = constraints
+            .iter()
+            .flat_map(|(key, ids)| ids.iter().map(move |id| (id, &key.namespace)))
+            .collect();
 
         let mut factors = BTreeMap::new();
-        for id in ids {
+        for (id, owner) in owners {
+            let method = read_from(scope.context, owner, |scope| scope.get::<Method>(id))?;
             let table = MfaEnforcements::NAME;
             let factor = Factor {
-                method: scope.get(id)?.ok_or(ReadError::Malformed { table })?,
+                method: method.ok_or(ReadError::Malformed { table })?,
+                depth: owner.depth(),
                 enrollment: scope.get((id, &entity))?,
                 verdict: None,
             };
@@ -66,6 +75,7 @@ impl<'a> Challenge<'a> {
         }
 
         Ok(Self {
+            namespace: scope.context.namespace().clone(),
             entity,
             constraints,
             factors,
@@ -95,11 +105,12 @@ impl<'a> Challenge<'a> {
 
     /// Describes the first enforcement for which the entity has no secret.
     fn missing_enrollment(&self) -> Option<String> {
-        let (name, _) = self.constraints.iter().find(|(_, ids)| {
+        let (key, _) = self.constraints.iter().find(|(_, ids)| {
             self.factors_of(ids)
                 .all(|(_, factor)| factor.enrollment.is_none())
         })?;
 
+        let name = key.name_in(&self.namespace);
         Some(format!(
             "entity {} is not enrolled in an MFA method of the login enforcement {name:?}; ask \
              an administrator to enroll it",
@@ -118,7 +129,8 @@ impl<'a> Challenge<'a> {
 
         let mut constraints = Map::new();
         let mut bytes = 0;
-        for (name, ids) in distinct.into_iter().chain(repeated) {
+        for (key, ids) in distinct.into_iter().chain(repeated) {
+            let name = self.constraint_name(key);
             let methods = self.factors_of(ids).map(|(id, factor)| factor.describe(id));
             let constraint = json!({ "any": Value::from_iter(methods) });
 
@@ -126,10 +138,35 @@ impl<'a> Challenge<'a> {
             if bytes > MFA_CONSTRAINTS_BYTES_MAX {
                 break;
             }
-            constraints.insert(name.clone(), constraint);
+            constraints.insert(name, constraint);
         }
 
         json!({ "mfa_request_id": request_id, "mfa_constraints": constraints })
+    }
+
+    /// Returns an enforcement's key in the requirement: its plain name, unless another has it too.
+    fn constraint_name(&self, key: &EnforcementKey) -> String {
+        let mut keys = self.constraints.keys();
+
+        if keys.any(|other| other.name == key.name && other != key) {
+            key.name_in(&self.namespace)
+        } else {
+            key.name.clone()
+        }
+    }
+
+    /// Makes each name select only the nearest of the login's methods that have it. A right code
+    /// would otherwise count as a wrong one for the others.
+    fn clear_shadowed_names(&mut self) {
+        let mut factors = Vec::from_iter(self.factors.values_mut());
+        factors.sort_by_key(|factor| factor.depth);
+
+        let mut seen = BTreeSet::new();
+        for factor in factors.into_iter().rev() {
+            if !seen.insert(factor.method.name.clone()) {
+                factor.method.name.clear();
+            }
+        }
     }
 
     /// Checks the codes. The request's writes must be committed even after a denial: they count
@@ -146,6 +183,7 @@ impl<'a> Challenge<'a> {
             });
         }
 
+        self.clear_shadowed_names();
         for (id, factor) in &mut self.factors {
             if let Some(code) = codes.find(id, &factor.method.name)?
                 && let Some(enrollment) = &mut factor.enrollment
@@ -158,7 +196,7 @@ impl<'a> Challenge<'a> {
         let denial = self
             .constraints
             .iter()
-            .find_map(|(name, ids)| self.denial(name, ids));
+            .find_map(|(key, ids)| self.denial(&key.name_in(&self.namespace), ids));
 
         let mut log_warning = None;
         for (id, factor) in &mut self.factors {

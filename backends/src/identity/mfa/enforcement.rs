@@ -14,13 +14,12 @@ use tenure_core::{
     types::{EntityId, GroupId, RecordId},
 };
 
-use super::{check_name, method::Method, require_version};
+use super::{check_name, list_sorted, method::Method, require_version};
 use crate::{
     ALL,
     backend::{Endpoint, Reply, Verb},
     errors::NOT_FOUND,
     fields::{Field, FieldKind},
-    identity::NAMESPACE_ID,
     limits::{MFA_ENFORCEMENT_METHODS_MAX, MFA_ENFORCEMENTS_MAX, MFA_TARGETS_MAX},
     request::Request,
 };
@@ -38,7 +37,8 @@ const ACCESSORS: Field = targets(
 );
 const TYPES: Field = targets(
     "auth_method_types",
-    "Types of the auth methods whose logins need a code, such as `ldap`.",
+    "Types of the auth methods whose logins need a code, such as `ldap`. Also applies to all \
+     descendant namespaces.",
 );
 const GROUP_IDS: Field = targets(
     "identity_group_ids",
@@ -86,7 +86,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
 
 type Enforcements = BTreeMap<String, MfaEnforcement>;
 
-/// Returns all enforcements, by name.
+/// Returns the enforcements of the context's namespace, by name.
 pub(super) fn all(context: Context<'_>) -> Result<Arc<Enforcements>, ReadError> {
     let stored = context.cache.mfa_enforcements.singleton(context.view)?;
     Ok(stored.unwrap_or_default())
@@ -105,12 +105,12 @@ fn save(request: &mut Request<'_>, enforcements: &Enforcements) -> Result<(), Re
     Ok(())
 }
 
-fn describe(name: &str, enforcement: &MfaEnforcement) -> Value {
+fn describe(request: &Request<'_>, name: &str, enforcement: &MfaEnforcement) -> Value {
     json!({
         "id": enforcement.id,
         "name": name,
-        "namespace_id": NAMESPACE_ID,
-        "namespace_path": "",
+        "namespace_id": request.namespace_id(),
+        "namespace_path": request.context.namespace().path(),
         METHOD_IDS.name: enforcement.method_ids,
         ACCESSORS.name: enforcement.mount_accessors,
         TYPES.name: enforcement.mount_types,
@@ -120,29 +120,11 @@ fn describe(name: &str, enforcement: &MfaEnforcement) -> Value {
 }
 
 fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let after = request
-        .page
-        .start(|name| String::from_utf8(name.to_vec()).ok())?;
     let enforcements = all(request.context)?;
-    if enforcements.is_empty() && after.is_none() {
-        return Err(NOT_FOUND);
-    }
 
-    let mut reply = Reply::default();
-    let mut remaining = enforcements
-        .iter()
-        .filter(|(name, _)| Some(*name) > after.as_ref());
-    for (name, enforcement) in remaining.by_ref().take(request.page.limit.max(1)) {
-        reply.keys.push(name.clone());
-        reply
-            .key_info
-            .insert(name.clone(), describe(name, enforcement).to_string());
-    }
-
-    if remaining.next().is_some() {
-        reply.next_page = reply.keys.last().map(hex::encode).unwrap_or_default();
-    }
-    Ok(reply)
+    list_sorted(request, enforcements.iter(), |name, enforcement| {
+        describe(request, name, enforcement)
+    })
 }
 
 fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -150,7 +132,9 @@ fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let enforcements = all(request.context)?;
     let enforcement = enforcements.get(name).ok_or(NOT_FOUND)?;
 
-    Ok(Reply::json(describe(name, enforcement).to_string()))
+    Ok(Reply::json(
+        describe(request, name, enforcement).to_string(),
+    ))
 }
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -200,7 +184,11 @@ fn update(request: &Request<'_>, enforcement: &mut MfaEnforcement) -> Result<(),
             .any(|backend| backend.name == backend_name && backend.logins.is_some())
     };
 
-    let expected = "the ID of an MFA method";
+    let expected = if context.namespace().is_root() {
+        "the ID of an MFA method"
+    } else {
+        "the ID of an MFA method that this namespace defines"
+    };
     update_list(
         request,
         &METHOD_IDS,

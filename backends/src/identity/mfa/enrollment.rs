@@ -10,7 +10,8 @@ use tenure_core::{
 };
 
 use super::{
-    method::{self, Method},
+    inheritance::{self, VisibleMethod, visible_methods},
+    method::Method,
     pending::PendingIds,
 };
 use crate::{
@@ -159,18 +160,15 @@ impl Enrollment {
     }
 }
 
-/// Returns the method of a request to `endpoint`, and its ID. Policies constrain `method_id` by ID,
+/// Returns the method of a request to `endpoint`. Policies constrain `method_id` by ID,
 /// so a request with a name must also be allowed with the ID.
-fn requested_method(
-    request: &Request<'_>,
-    endpoint: &str,
-) -> Result<(String, Method), RequestError> {
+fn requested_method(request: &Request<'_>, endpoint: &str) -> Result<VisibleMethod, RequestError> {
     let sent = request.text(&METHOD_ID)?.unwrap_or_default();
-    let (id, method) = method::find(request, &sent)?.ok_or_else(|| {
+    let found = inheritance::find(request.context, &sent)?.ok_or_else(|| {
         RequestError::argument(METHOD_ID.name, "no MFA method has this ID or name")
     })?;
 
-    if sent != id {
+    if sent != found.id {
         let caller = request.caller.ok_or(TokenError::InvalidToken)?;
         let path = Path::parse(&format!("identity/{endpoint}"));
         let action = UseSecrets {
@@ -180,13 +178,13 @@ fn requested_method(
         };
 
         let parameters = ResolvedParameters {
-            method_id: &id,
+            method_id: &found.id,
             entity_id: request.text(&ENTITY_ID)?,
         };
         authorize_with(request.context, caller, action, &parameters)?;
     }
 
-    Ok((id, method))
+    Ok(found)
 }
 
 /// A request's parameters, with the method's ID instead of its name.
@@ -217,11 +215,9 @@ fn requested_entity(request: &Request<'_>) -> Result<EntityId, RequestError> {
 }
 
 fn generate_for_caller(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let Some(entity) = request.caller.and_then(|caller| caller.entry().identity()) else {
-        return Err(RequestError::invalid(
-            "the token has no entity; log in with an auth method, or use admin-generate",
-        ));
-    };
+    let entity = request.require_identity(
+        "the token has no entity; log in with an auth method, or use admin-generate",
+    )?;
 
     generate(request, GENERATE, parse_id(&ENTITY_ID, &entity.id)?)
 }
@@ -235,8 +231,9 @@ fn generate(
     endpoint: &str,
     entity: EntityId,
 ) -> Result<Reply, RequestError> {
-    let (method_id, method) = requested_method(request, endpoint)?;
-    let name = (&method_id, &entity.to_string());
+    let found = requested_method(request, endpoint)?;
+    let method = &found.method;
+    let name = (&found.id, &entity.to_string());
 
     if request.contains::<Enrollment>(name)? {
         let warning = format!(
@@ -261,6 +258,7 @@ fn generate(
         data["barcode"] = "".into();
     }
 
+    found.track_enrollments(request)?;
     request.put(
         name,
         &Enrollment {
@@ -272,17 +270,17 @@ fn generate(
 }
 
 fn destroy(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (method_id, _) = requested_method(request, ADMIN_DESTROY)?;
+    let method_id = requested_method(request, ADMIN_DESTROY)?.id;
     let entity = requested_entity(request)?;
 
     request.delete::<Enrollment>((&method_id, &entity.to_string()));
     Ok(Reply::default())
 }
 
-/// Returns the sorted IDs of all methods.
+/// Returns the sorted IDs of all methods, including those of ancestors.
 pub(in crate::identity) fn method_ids(request: &Request<'_>) -> Result<Vec<String>, RequestError> {
-    let methods = request.all_records::<Method>()?;
-    let mut ids: Vec<_> = methods.into_iter().map(|(id, _)| id).collect();
+    let methods = visible_methods(request.context)?;
+    let mut ids: Vec<_> = methods.into_iter().map(|found| found.id).collect();
     ids.sort();
     Ok(ids)
 }
@@ -312,7 +310,7 @@ pub(in crate::identity) fn delete_entity(
 ) -> Result<(), RequestError> {
     let entity = entity.to_string();
 
-    for (method_id, _) in request.all_records::<Method>()? {
+    for method_id in method_ids(request)? {
         request.delete::<Enrollment>((&method_id, &entity));
     }
 
@@ -328,7 +326,7 @@ pub(in crate::identity) fn merge_entities(
     sources: &[EntityId],
     is_forced: bool,
 ) -> Result<(), RequestError> {
-    for (method_id, _) in request.all_records::<Method>()? {
+    for method_id in method_ids(request)? {
         let target_name = (&method_id, &target.to_string());
         let mut owner = request
             .contains::<Enrollment>(target_name)?

@@ -4,15 +4,19 @@ use serde_json::{Value, json};
 use tenure_core::{
     random::Random,
     request_error::RequestError,
-    types::{EntityId, RecordId},
+    types::{EntityId, Namespace, RecordId},
 };
 
-use super::{check_name, enforcement, enrollment::Enrollment, require_version};
+use super::{
+    check_name, enforcement,
+    enrollment::Enrollment,
+    inheritance::{find, find_by_id, visible_methods},
+    list_sorted, require_version,
+};
 use crate::{
     backend::{Endpoint, Reply, Verb},
     declare::{Declared, record},
     errors::NOT_FOUND,
-    identity::NAMESPACE_ID,
     limits::{MFA_KEY_BYTES_MAX, MFA_KEY_BYTES_MIN, MFA_METHODS_MAX, TOTP_QR_PIXELS_MAX},
     records::Record,
     request::Request,
@@ -198,31 +202,18 @@ impl Method {
         sample.export(self.qr_size).map(drop)
     }
 
-    fn describe(&self, id: &str) -> Value {
+    fn describe(&self, id: &str, owner: &Namespace) -> Value {
         let mut data = json!({
             "id": id,
             "name": self.name,
             "type": TOTP,
-            "namespace_id": NAMESPACE_ID,
-            "namespace_path": "",
+            "namespace_id": owner.id().to_string(),
+            "namespace_path": owner.path(),
         });
 
         self.add_to(&mut data);
         data
     }
-}
-
-/// Returns the method with this ID or name, and its ID.
-pub(super) fn find(
-    request: &Request<'_>,
-    id_or_name: &str,
-) -> Result<Option<(String, Method)>, RequestError> {
-    if id_or_name.is_empty() {
-        return Ok(None);
-    }
-
-    let mut methods = request.all_records::<Method>()?.into_iter();
-    Ok(methods.find(|(id, method)| id == id_or_name || method.name == id_or_name))
 }
 
 fn reject(provider: &str) -> Result<Reply, RequestError> {
@@ -232,24 +223,22 @@ fn reject(provider: &str) -> Result<Reply, RequestError> {
 }
 
 fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let mut reply = request.list::<Method>()?;
+    let mut methods = visible_methods(request.context)?;
+    methods.sort_unstable_by(|one, other| one.id.cmp(&other.id));
 
-    for id in &reply.keys {
-        if let Some(method) = request.get::<Method>(id)? {
-            reply
-                .key_info
-                .insert(id.clone(), method.describe(id).to_string());
-        }
-    }
-
-    Ok(reply)
+    let entries = methods.iter().map(|found| (&found.id, found));
+    list_sorted(request, entries, |id, found| {
+        found.method.describe(id, &found.owner)
+    })
 }
 
 fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let id = request.segment("method_id");
-    let method = request.get::<Method>(id)?.ok_or(NOT_FOUND)?;
+    let found = find_by_id(request.context, id)?.ok_or(NOT_FOUND)?;
 
-    Ok(Reply::json(method.describe(id).to_string()))
+    Ok(Reply::json(
+        found.method.describe(id, &found.owner).to_string(),
+    ))
 }
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -263,25 +252,29 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
     method.check(request.random)?;
 
-    let namesake = find(request, &method.name)?.map(|(id, _)| id);
+    let namesake = find(request.context, &method.name)?
+        .filter(|found| found.is_local(request.context))
+        .map(|found| found.id);
     if path_id.is_empty() {
         let id = namesake.map_or_else(|| new_id(request), Ok)?;
         request.put(&id, &method)?;
         return Ok(Reply::json(json!({ "method_id": id }).to_string()));
     }
 
-    let Some(existing) = request.get::<Method>(path_id)? else {
+    let Some(existing) = find_by_id(request.context, path_id)? else {
         return Err(RequestError::argument(
             "method_id",
             "no MFA method has this ID",
         ));
     };
+    existing.require_local(request.context)?;
+
     if namesake.is_some_and(|id| id != path_id) {
         let problem = "another MFA method already has this name";
         return Err(RequestError::argument(Method::FIELD.name.name, problem));
     }
     if method.name.is_empty() {
-        method.name = existing.name;
+        method.name = existing.method.name;
     }
 
     request.put(path_id, &method)?;
@@ -309,14 +302,15 @@ fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         )));
     }
 
-    match find(request, id)? {
-        Some((found, _)) if found != id => {
+    match find(request.context, id)? {
+        Some(found) if found.id != id => {
             return Err(RequestError::argument(
                 "method_id",
                 "must be the method's ID, not its name",
             ));
         }
-        Some(_) => {
+        Some(found) => {
+            found.require_local(request.context)?;
             request.delete::<Method>(id);
             request.delete_group::<Enrollment>(id);
         }

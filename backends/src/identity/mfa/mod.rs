@@ -4,6 +4,7 @@
 mod challenge;
 mod enforcement;
 mod enrollment;
+mod inheritance;
 mod method;
 mod pending;
 mod superseded;
@@ -11,20 +12,25 @@ mod superseded;
 #[cfg(test)]
 mod tests;
 
+use serde_json::Value;
 use tenure_core::{
     cluster_version,
     request_error::RequestError,
     types::{ClusterVersion, Secret},
 };
 
-pub(super) use self::enrollment::{delete_entity, enrolled_methods, merge_entities, method_ids};
 pub(crate) use self::{
     challenge::{Challenge, CodeCheck},
     pending::PendingLogin,
     superseded::UserReport,
 };
+pub(super) use self::{
+    enrollment::{delete_entity, enrolled_methods, merge_entities, method_ids},
+    inheritance::delete_orphaned_enrollments,
+};
 use crate::{
     backend::{Backend, Endpoint, EndpointAuth, MountKind, Reply, Verb},
+    errors::NOT_FOUND,
     fields::{Field, FieldKind},
     join::joined,
     limits::MFA_NAME_BYTES_MAX,
@@ -103,4 +109,32 @@ fn check_name(field: &str, name: &str) -> Result<(), RequestError> {
         return Err(RequestError::argument(field, problem));
     }
     Ok(())
+}
+
+/// Returns the requested page of entries, which must be sorted by their keys.
+fn list_sorted<'a, T: 'a>(
+    request: &Request<'_>,
+    entries: impl ExactSizeIterator<Item = (&'a String, &'a T)>,
+    describe: impl Fn(&str, &T) -> Value,
+) -> Result<Reply, RequestError> {
+    let after = request
+        .page
+        .start(|key| String::from_utf8(key.to_vec()).ok())?;
+    if entries.len() == 0 && after.is_none() {
+        return Err(NOT_FOUND);
+    }
+
+    let mut reply = Reply::default();
+    let mut remaining = entries.filter(|(key, _)| Some(*key) > after.as_ref());
+    for (key, entry) in remaining.by_ref().take(request.page.limit.max(1)) {
+        reply.keys.push(key.clone());
+        reply
+            .key_info
+            .insert(key.clone(), describe(key, entry).to_string());
+    }
+
+    if remaining.next().is_some() {
+        reply.next_page = reply.keys.last().map(hex::encode).unwrap_or_default();
+    }
+    Ok(reply)
 }

@@ -4,9 +4,9 @@
 use std::{collections::BTreeMap, num::NonZeroU32};
 
 use tenure_core::{
-    identity::{GroupLookup, MfaConstraints, find_group},
+    identity::{EnforcementKey, GroupLookup, MfaConstraints, find_group},
     request_error::RequestError,
-    state::{LoginRecord, MountRecord, ReadError},
+    state::{BackendRows, LoginRecord, MountRecord, ReadError, Table},
     token::{Context, TokenParams, TokenType},
     types::{Cidrs, EntityId, Meta, MountId, PolicySet, RecordId, Secret, Ttl, UnixMillis},
 };
@@ -15,6 +15,7 @@ use super::enforcement;
 use crate::{
     backend::Login,
     expiring::Expiring,
+    identity::enable_periodic,
     limits::{MFA_PENDING_MS, MFA_PENDING_PER_ENTITY_MAX},
     records::Record,
     request::Request,
@@ -37,7 +38,7 @@ pub(crate) struct PendingLogin {
     /// The ID of the alias's entity.
     #[prost(string, tag = 5)]
     pub entity: String,
-    /// The names of the enforcements that matched.
+    /// The [unique names](EnforcementKey::name_in) of the enforcements that matched.
     #[prost(string, repeated, tag = 6)]
     enforcements: Vec<String>,
     #[prost(message, required, tag = 7)]
@@ -96,7 +97,10 @@ impl PendingLogin {
             path: path.to_owned(),
             alias: login.alias.clone(),
             entity: entity.to_string(),
-            enforcements: constraints.keys().cloned().collect(),
+            enforcements: constraints
+                .keys()
+                .map(|key| key.name_in(context.namespace()))
+                .collect(),
             renewal: SecretBytes::new(login.renewal.clone()),
             token: StoredTokenParams::new(&login.token_params, group_aliases),
             warnings: warnings.to_vec(),
@@ -107,6 +111,7 @@ impl PendingLogin {
     pub fn store(&self, request: &mut Request<'_>) -> Result<String, RequestError> {
         let id = RecordId::issue(request.random).to_string();
         request.put_expiring(&id, self)?;
+        enable_periodic(request)?;
 
         let mut latest = request.get::<PendingIds>(&self.entity)?.unwrap_or_default();
         if latest.ids.len() >= MFA_PENDING_PER_ENTITY_MAX {
@@ -134,10 +139,19 @@ impl PendingLogin {
 
     /// Returns the current methods of the enforcements that matched at the time of the login.
     pub fn original_constraints(&self, context: Context<'_>) -> Result<MfaConstraints, ReadError> {
-        let all = enforcement::all(context)?;
-        let constraint = |name: &String| Some((name.clone(), all.get(name)?.method_ids.clone()));
+        let mut constraints = MfaConstraints::new();
+        for name in &self.enforcements {
+            let table = BackendRows::NAME;
+            let key = EnforcementKey::parse(name, context.namespace())
+                .ok_or(ReadError::Malformed { table })?;
 
-        Ok(self.enforcements.iter().filter_map(constraint).collect())
+            let all = context.in_namespace(&key.namespace, enforcement::all)?;
+            if let Some(enforcement) = all.get(&key.name) {
+                constraints.insert(key, enforcement.method_ids.clone());
+            }
+        }
+
+        Ok(constraints)
     }
 }
 

@@ -82,7 +82,7 @@ pub(super) fn issuer(request: &Request<'_>) -> Result<String, RequestError> {
         "" => request.active_api_address()?.trim_end_matches('/'),
         issuer => issuer,
     };
-    let mut issuer = format!("{base}/v1/identity/oidc");
+    let mut issuer = format!("{base}/v1/{}/oidc", request.full_mount_path());
     // Verifiers compare the exact string, and Vault's has a lowercase scheme.
     let scheme_length = issuer.find(':').unwrap_or_default();
     issuer[..scheme_length].make_ascii_lowercase();

@@ -14,6 +14,7 @@ use crate::{
     declare::{Declared, record},
     errors::NOT_FOUND,
     fields::{Field, FieldKind},
+    identity::enable_periodic,
     limits::{
         IDENTITY_KEYS_CACHE_SECONDS_MAX, IDENTITY_KEYS_MAX, IDENTITY_RETENTION_MARGIN_SECONDS,
         IDENTITY_RETIRED_KEYS_MAX, IDENTITY_ROTATION_SECONDS_MIN,
@@ -166,6 +167,7 @@ impl Key {
         if is_new {
             self.versions = SigningKey::generate(request, &self.algorithm, 2)?;
             self.rotates_at = now(request).saturating_add(self.rotation_period);
+            enable_periodic(request)?;
         }
         Ok(is_new)
     }

@@ -12,7 +12,10 @@ const ROTATE: &str = "identity/oidc/key/k/rotate";
 
 /// Returns a cluster with a key and a role, and the token of a user who may use the role.
 fn setup(algorithm: &str) -> (TestCluster, TokenId) {
-    let mut cluster = TestCluster::new(1);
+    setup_in(TestCluster::new(1), algorithm)
+}
+
+fn setup_in(mut cluster: TestCluster, algorithm: &str) -> (TestCluster, TokenId) {
     cluster.mount("auth/userpass", &userpass::BACKEND);
     cluster.write_policy(
         "app",
@@ -169,4 +172,35 @@ fn entity_data_stays_one_json_value() {
     ] {
         assert!(render(invalid, &identity, 1).is_err(), "{invalid}");
     }
+}
+
+#[test]
+fn a_namespace_has_its_own_issuer_and_keys() {
+    let (mut cluster, root_ann) = setup("ES256");
+    let root_token = issue(&mut cluster, &root_ann).unwrap();
+    let root_keys = published(&mut cluster);
+
+    cluster.enter_new_namespace("shop");
+    assert!(published(&mut cluster).is_empty());
+
+    let (mut cluster, ann) = setup_in(cluster, "ES256");
+    let token = issue(&mut cluster, &ann).unwrap();
+    assert!(is_active(&mut cluster, &token, "api"));
+    assert!(!is_active(&mut cluster, &root_token, "api"));
+    assert!(!verifies(&token, &root_keys));
+
+    let parsed = crate::auth::jws::UnverifiedToken::parse(token.as_str().unwrap(), &[]).unwrap();
+    let claims = parsed.verify_with_jwks(&published(&mut cluster)).unwrap();
+    assert_eq!(claims["iss"], "https://tenure.test/v1/shop/identity/oidc");
+    assert_eq!(claims["namespace"], cluster.namespace.id().to_string());
+}
+
+#[test]
+fn the_keys_of_a_namespace_are_rotated() {
+    let (mut cluster, _) = setup_in(TestCluster::in_tenant(1), "ES256");
+
+    cluster.advance_seconds(600);
+    cluster.run_periodic("identity");
+
+    assert_eq!(published(&mut cluster).len(), 3);
 }

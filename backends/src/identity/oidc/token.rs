@@ -14,7 +14,6 @@ use crate::{
     auth::jws::UnverifiedToken,
     backend::{Endpoint, Reply, Verb},
     fields::{Field, FieldKind},
-    identity::NAMESPACE_ID,
     request::Request,
 };
 
@@ -62,18 +61,16 @@ fn issue(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         ));
     }
 
-    let Some(entity) = request.caller.and_then(|caller| caller.entry().identity()) else {
-        return Err(RequestError::invalid(
-            "no entity associated with the request's token; log in with an auth method",
-        ));
-    };
+    let entity = request.require_identity(
+        "no entity associated with the request's token; log in with an auth method",
+    )?;
 
     let now = request.stable_now().as_seconds();
     let claims = template::render(&role.template, &entity, now)
         .map_err(|problem| RequestError::invalid(format!("the role's template {problem}")))?;
     let mut claims = Value::Object(claims);
     claims["iss"] = json!(issuer(request)?);
-    claims["namespace"] = json!(NAMESPACE_ID);
+    claims["namespace"] = json!(request.namespace_id());
     claims["sub"] = json!(entity.id);
     claims["aud"] = json!(role.client_id);
     claims["iat"] = json!(now);

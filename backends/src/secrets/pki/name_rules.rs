@@ -25,11 +25,8 @@ pub(super) struct NameRules<'a> {
 impl<'a> NameRules<'a> {
     pub fn for_caller(scope: &Scope<'_>, role: &'a Role) -> Self {
         let has_templates = role.allowed_domains_template || role.allowed_uri_sans_template;
-        let caller = scope.caller.filter(|_| has_templates);
-        Self::new(
-            role,
-            caller.and_then(|caller| caller.entry().identity()).as_ref(),
-        )
+        let identity = has_templates.then(|| scope.caller_identity()).flatten();
+        Self::new(role, identity.as_ref())
     }
 
     pub fn new(role: &'a Role, identity: Option<&Identity>) -> Self {

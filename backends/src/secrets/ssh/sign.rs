@@ -143,7 +143,7 @@ impl Draft {
             return Err(RequestError::argument(KEY_ID.name, problem));
         }
 
-        let identity = request.caller.and_then(|caller| caller.entry().identity());
+        let identity = request.caller_identity();
         let identity = identity.as_ref();
         let mut warnings = Vec::new();
         let requested = request.text(&principals::FIELD)?.unwrap_or_default();
@@ -213,8 +213,7 @@ impl Draft {
         if !self.key_id.is_empty() {
             return Ok(self.key_id.clone());
         }
-        let token = request.caller.map(|caller| caller.entry().record());
-        let display_name = token.map_or("", |token| token.display_name.as_str());
+        let display_name = request.caller_display_name();
         let hash = hex::encode(digest(&SHA256, &key.encode_vec().map_err(|_| NOT_ENCODED)?));
         let format = match self.role.key_id_format.as_str() {
             "" if display_name.is_empty() => "vault-{{public_key_hash}}",
@@ -225,7 +224,7 @@ impl Draft {
         Ok(format
             .replace("{{public_key_hash}}", &hash)
             .replace("{{role_name}}", request.segment("role"))
-            .replace("{{token_display_name}}", display_name))
+            .replace("{{token_display_name}}", &display_name))
     }
 
     fn into_reply(self, data: &Value) -> Reply {

@@ -54,10 +54,14 @@ impl HttpCall for v1::ListLockedUsersRequest {
         };
         let methods: Vec<Value> = methods.into_iter().map(to_json).collect();
 
+        let namespace_id = match response.namespace_id.as_str() {
+            "" => "root",
+            id => id,
+        };
         Reply::data(json!({
             "by_namespace": [{
-                "namespace_id": "root",
-                "namespace_path": "",
+                "namespace_id": namespace_id,
+                "namespace_path": response.namespace_path,
                 "counts": total,
                 "mount_accessors": methods,
             }],

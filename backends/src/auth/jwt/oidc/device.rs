@@ -91,7 +91,7 @@ fn rejection(request: &Request<'_>, action: &str, status: u16, body: &Value) -> 
         }
         _ => exchange_error(action, status, body),
     };
-    let mount = request.mount.path.as_str();
+    let mount = request.full_mount_path();
     let warning = format!("OIDC login at {mount} failed: {}", error.message);
     error.with_log_warning(warning)
 }

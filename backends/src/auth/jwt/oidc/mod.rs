@@ -3,6 +3,7 @@
 
 mod device;
 mod exchange;
+mod namespace;
 mod state;
 
 use aws_lc_rs::digest::{SHA256, digest};
@@ -144,8 +145,14 @@ pub(super) fn auth_url(request: &mut Request<'_>) -> Result<Reply, RequestError>
 
     let redirect_uri = non_empty(request, &REDIRECT_URI)?;
     let problem = "this field is required, because the role's callback_mode is not device";
-    let redirect_uri =
+    let mut redirect_uri =
         redirect_uri.ok_or_else(|| RequestError::argument(REDIRECT_URI.name, problem))?;
+    let state_suffix = if config.namespace_in_state && !request.context.namespace().is_root() {
+        namespace::take_state_suffix(&mut redirect_uri).unwrap_or_default()
+    } else {
+        String::new()
+    };
+
     let mut allowed_uris = role.allowed_redirect_uris.iter();
     if !allowed_uris.any(|allowed| is_same_redirect(allowed, &redirect_uri)) {
         // Vault's clients recognize this case by the empty URL.
@@ -159,7 +166,7 @@ pub(super) fn auth_url(request: &mut Request<'_>) -> Result<Reply, RequestError>
     let client_nonce = request.text(&CLIENT_NONCE)?.unwrap_or_default();
     let state = LoginState::new(request, &config, name, redirect_uri, &client_nonce);
     let separator = if endpoint.contains('?') { '&' } else { '?' };
-    let query = authorization_query(&config, &role, &state);
+    let query = authorization_query(&config, &role, &state, &state_suffix);
     let url = format!("{endpoint}{separator}{query}");
     Ok(Reply::json(json!({"auth_url": url}).to_string()))
 }
@@ -173,12 +180,17 @@ fn scope(role: &Role) -> String {
         .join(" ")
 }
 
-fn authorization_query(config: &Config, role: &Role, state: &LoginState) -> String {
+fn authorization_query(
+    config: &Config,
+    role: &Role,
+    state: &LoginState,
+    state_suffix: &str,
+) -> String {
     let scope = scope(role);
     let challenge = digest(&SHA256, state.code_verifier(config).as_bytes());
     let challenge = URL_SAFE_NO_PAD.encode(challenge);
     let nonce = state.nonce(config);
-    let parameter = state.to_parameter(config);
+    let parameter = state.to_parameter(config) + state_suffix;
     let max_age = role.max_age.to_string();
 
     let mut parameters = vec![
@@ -218,7 +230,8 @@ impl Callback {
     /// Loads the login. Its state and its role must both belong to the endpoint's flow.
     fn load(request: &Request<'_>, config: Config, is_device: bool) -> Result<Self, RequestError> {
         let parameter = request.text(&STATE)?.unwrap_or_default();
-        let state = LoginState::from_parameter(&parameter, &config, request.context.now)
+        let parameter = namespace::without_suffix(&parameter);
+        let state = LoginState::from_parameter(parameter, &config, request.context.now)
             .ok_or_else(invalid_state)?;
         let role = find_role(request, &state.role)?;
         if state.is_device_login() != is_device || role.uses_device_flow != is_device {

@@ -380,3 +380,33 @@ fn a_posted_response_is_verified_stored_and_collected_once() {
         assert_outcome(fixture.post(&callback, good), USED);
     }
 }
+
+#[test]
+fn the_namespace_of_a_redirect_uri_moves_into_the_state() {
+    let mut fixture = Fixture::new(json!({}));
+    let root_callback = fixture.start();
+    let role = fixture.cluster.read(ROLE).unwrap();
+
+    fixture.cluster.enter_new_namespace("shop");
+    fixture
+        .cluster
+        .mount(CONFIG.trim_end_matches("/config"), &crate::auth::jwt::OIDC);
+    fixture.cluster.write(ROLE, role).unwrap();
+    fixture.configure(json!({}));
+    assert!(fixture.get(&root_callback, json!({})).is_err());
+
+    let redirect_uri = format!("{REDIRECT_URI}?namespace=shop%2F");
+    for suffix in ["", ",ns=shop/"] {
+        let query = parse(fixture.auth_url(&redirect_uri).split_once('?').unwrap().1);
+        assert_eq!(query["redirect_uri"], REDIRECT_URI);
+
+        let state = query["state"].strip_suffix(",ns=shop/").unwrap().to_owned() + suffix;
+        fixture.provider.borrow_mut().authorization = query;
+        fixture
+            .get(&root_callback, json!({"state": state}))
+            .unwrap();
+    }
+
+    fixture.configure(json!({"namespace_in_state": false}));
+    assert_eq!(fixture.auth_url(&redirect_uri), "");
+}

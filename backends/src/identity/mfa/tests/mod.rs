@@ -3,6 +3,7 @@
 mod codes;
 mod configuration;
 mod entities;
+mod namespaces;
 mod other_case;
 mod pending;
 
@@ -31,7 +32,11 @@ fn text(value: &Value) -> String {
 
 impl Fixture {
     fn unenforced() -> Self {
-        let mut cluster = TestCluster::new(1);
+        Self::in_cluster(TestCluster::new(1))
+    }
+
+    /// Sets up the cluster's current namespace, without an enforcement.
+    fn in_cluster(mut cluster: TestCluster) -> Self {
         cluster.mount("auth/staff", &approle::BACKEND);
         let accessor = cluster.rows::<Mounts>()[0].value[0].accessor.clone();
         cluster.mount("phone", &totp::BACKEND);
