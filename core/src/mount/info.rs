@@ -7,9 +7,10 @@ use super::{
     route::resolve_mount,
 };
 use crate::{
+    namespace,
     state::{MountRecord, ReadError},
-    token::{Context, Permit, TtlConfig, allowed},
-    types::Path,
+    token::{self, Context, Permit, TtlConfig, allowed},
+    types::{Namespace, Path, TokenId},
 };
 
 /// A mount as reported to clients.
@@ -103,6 +104,33 @@ fn visible(
         .zip(allowed)
         .filter_map(|(info, allowed)| (allowed || is_exempt(&info.mount)).then_some(info));
     Ok(visible.map(MountInfo::without_previous_path).collect())
+}
+
+/// Returns the descendant namespace whose mount serves `path`, if the token has a capability in that
+/// mount. For any other token, the path must look as if the namespace did not exist.
+///
+/// # Errors
+/// Fails if storage cannot be read.
+pub fn lookup_namespace(
+    context: Context<'_>,
+    token: &TokenId,
+    path: &Path,
+) -> Result<Option<Namespace>, MountError> {
+    let (Some(record), local) = namespace::split(context, path.as_str())? else {
+        return Ok(None);
+    };
+    let (Ok(local), Some(entry)) = (Path::parse_logical(local), token::find(context, token)?)
+    else {
+        return Ok(None);
+    };
+
+    context.in_namespace(&record.namespace, |context| {
+        let acl = entry.acl(context)?;
+        let is_visible = resolve_mount(context, &local)?
+            .is_some_and(|(mount, _)| acl.allows_any_under(mount.path.as_str()));
+
+        Ok(is_visible.then(|| record.namespace.clone()))
+    })
 }
 
 /// Returns the action to authorize for looking up the mount that serves `path`. Any capability

@@ -9,6 +9,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use super::capability::{Capability, Operation};
+use super::descendant::RulePath;
 use super::pattern::Pattern;
 use super::requirements::Requirements;
 use super::rule::{Grant, Policy};
@@ -28,6 +29,8 @@ use crate::types::limits::ACL_SHADOW_CHECKS_MAX;
 #[derive(Clone)]
 pub struct Acl {
     pub(super) root: bool,
+    /// The path from the namespace of the policies to that of the requests, if they differ.
+    pub(super) descendant: Option<Arc<str>>,
     /// The rules, in the order of their policies. Other ACLs may share a set, so rules that have
     /// the same pattern in several sets are merged at each lookup.
     sets: Arc<[Arc<RuleSet>]>,
@@ -100,6 +103,7 @@ impl Acl {
     pub(super) fn from_sets(sets: Vec<Arc<RuleSet>>, root: bool) -> Self {
         Self {
             root,
+            descendant: None,
             expires: sets.iter().filter_map(|set| set.expires).min(),
             has_constraints: sets.iter().any(|set| set.constrains_parameters),
             has_rejected: sets.iter().any(|set| !set.rejected.is_empty()),
@@ -145,7 +149,8 @@ impl Acl {
         capability_names(self.grant(path, path.ends_with('/')).as_deref())
     }
 
-    /// Returns the merged rules, or `None` if the ACL allows everything.
+    /// Returns the merged rules that can apply in the namespace of the requests, with their paths as
+    /// the policies have them. Returns `None` if the ACL allows everything.
     pub fn effective_rules(&self) -> Option<Vec<EffectiveRule>> {
         let mut rules = self.merged_rules();
         for (_, RejectedRule { denial, intended }) in self.rejected_rules() {
@@ -153,6 +158,8 @@ impl Acl {
                 rules.insert(&denial.pattern, Cow::Borrowed(&denial.grant));
             }
         }
+
+        rules.retain(|pattern, _| pattern.reaches(self.descendant_path()));
 
         let rules = rules.into_iter().map(|(pattern, grant)| EffectiveRule {
             path: pattern.to_string(),
@@ -171,6 +178,11 @@ impl Acl {
     pub fn allows_any_under(&self, prefix: &str) -> bool {
         if self.root {
             return true;
+        }
+        if self.descendant.is_some() {
+            return self
+                .for_own_namespace()
+                .allows_any_under(self.rule_path(prefix).as_str());
         }
 
         let trimmed = prefix.trim_end_matches('/');
@@ -255,6 +267,7 @@ impl Acl {
 
     /// Returns the grant of the deciding rule, which is the most specific rule that matches.
     pub(super) fn grant(&self, path: &str, is_list: bool) -> Option<Cow<'_, Grant>> {
+        let path = &self.rule_path(path);
         let found = self.most_specific(path, is_list);
 
         match self.rejected_rule(path, is_list, found.as_ref()) {
@@ -266,7 +279,12 @@ impl Acl {
     /// Returns the most specific rule that matches. If `is_list` is true, a path with a trailing
     /// slash also matches rules without it. Exact rules win over wildcards, and within each kind a
     /// match with the slash wins.
-    pub(super) fn most_specific(&self, path: &str, is_list: bool) -> Option<MatchedRule<'_>> {
+    pub(super) fn most_specific(
+        &self,
+        path: &RulePath<'_>,
+        is_list: bool,
+    ) -> Option<MatchedRule<'_>> {
+        let path = path.as_str();
         let trimmed = path.strip_suffix('/').filter(|_| is_list);
         self.exact(path)
             .or_else(|| self.exact(trimmed?))
@@ -278,10 +296,11 @@ impl Acl {
     /// allow everything that `found`, the most specific other rule, allows.
     pub(super) fn rejected_rule(
         &self,
-        path: &str,
+        path: &RulePath<'_>,
         is_list: bool,
         found: Option<&MatchedRule<'_>>,
     ) -> Option<(&RuleSet, &MergedRule)> {
+        let path = path.as_str();
         let trimmed = path.strip_suffix('/').filter(|_| is_list);
         let rejected = self.rejected_rules().find(|(_, rule)| {
             let matches = |path| rule.denial.pattern.matches(path);

@@ -103,7 +103,7 @@ impl AclCache {
     /// and those of its groups are added, and it fills the templates.
     ///
     /// A missing policy grants nothing. Every policy enters the view's read set, including missing
-    /// ones.
+    /// ones. Only the root namespace has the `root` policy.
     ///
     /// # Errors
     /// Storage cannot be read, or a stored policy cannot be parsed.
@@ -114,7 +114,7 @@ impl AclCache {
         entity: Option<&ResolvedEntity>,
         now: UnixMillis,
     ) -> Result<Acl, ReadError> {
-        if policies.is_root() {
+        if policies.is_root() && view.namespace().is_root() {
             return Ok(self.root.clone());
         }
 

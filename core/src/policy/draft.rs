@@ -3,8 +3,9 @@
 
 use super::{
     Acl, CapabilityReport, ManagePolicyError, Policy, ShowCapabilities,
-    manage::{reports, require_readable, validate},
-    stored::{parse_stored, record},
+    manage::{require_readable, validate},
+    report::reports,
+    stored::{is_root_policy, parse_stored, record},
 };
 use crate::{
     hcl::Position,
@@ -37,8 +38,8 @@ pub struct DraftReport {
 /// replaces a stored policy with its name.
 ///
 /// # Errors
-/// There are too many paths, the token does not exist, or the caller may not read all of the stored
-/// policies.
+/// There are too many paths, the token does not exist in this namespace, or the caller may not read
+/// all of the stored policies.
 pub fn check_draft(
     permit: &Permit<'_, ShowCapabilities>,
     draft: &PolicyRecord,
@@ -54,11 +55,15 @@ pub fn check_draft(
     let mut template_values = None;
     if !matches!(target, TokenTarget::Caller) {
         let entry = lookup_target(permit, target)?;
+        if entry.record().namespace != *context.namespace() {
+            return Err(ManagePolicyError::OtherNamespace);
+        }
+
         stored =
             PolicySet::union_all([others, &entry.record().policies, &entry.identity_policies()]);
         template_values = entry.identity();
     }
-    require_readable(permit, &stored)?;
+    require_readable(permit, context.namespace(), &stored)?;
 
     let policy = match validate(context.view, draft) {
         Ok((_, policy)) => policy,
@@ -77,7 +82,7 @@ pub fn check_draft(
     let policy = policy.with_template_options(draft.templates);
     let mut policies = vec![policy.named(draft.name.clone())];
     for name in stored.iter().filter(|name| **name != draft.name) {
-        if name.is_root() {
+        if is_root_policy(context.view, name) {
             policies.push(Policy::root());
         } else if let Some(record) = record(context.view, name)? {
             policies.push(parse_stored(&record)?);
@@ -92,7 +97,7 @@ pub fn check_draft(
     Ok(DraftReport {
         error: None,
         warnings,
-        paths: reports(context, &acl, paths, true)?,
+        paths: reports(context, context.namespace(), &acl, paths, true)?,
     })
 }
 

@@ -42,6 +42,7 @@ impl Acl {
     }
 
     fn describe_rule(&self, path: &str, is_list: bool) -> DecidingRule {
+        let path = &self.rule_path(path);
         let found = self.most_specific(path, is_list).filter(|_| !self.root);
         if let Some((set, rule)) = self
             .rejected_rule(path, is_list, found.as_ref())

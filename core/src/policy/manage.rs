@@ -2,10 +2,9 @@
 //! existing tokens immediately, because each request reads the policies from its own view.
 
 use super::{
-    Acl, Capability, DecidingRule, EffectiveRule, Normalized, Operation, Policy, PolicyError,
-    decode_base64, parse,
-    stored::{policy_key, record},
-    underlying_list::underlying_list,
+    CapabilityReport, EffectiveRule, Operation, Policy, PolicyError, decode_base64, parse,
+    report::reports,
+    stored::{is_root_policy, policy_key, record},
 };
 use crate::{
     barrier::{BarrierError, NameHash},
@@ -13,11 +12,11 @@ use crate::{
     random::Random,
     state::{Policies, PolicyRecord, ReadError, Row, RowCounts, Table, Txn, View, successor},
     token::{
-        Action, Context, ErrorKind, MissingPrivilege, Permit, Plan, RequiredAccess, TokenError,
-        TokenTarget, allowed, lookup_target,
+        Action, ErrorKind, MissingPrivilege, Permit, Plan, RequiredAccess, TokenError, TokenTarget,
+        allowed, lookup_target,
     },
     types::{
-        PolicyName, PolicySet,
+        Namespace, PolicyName, PolicySet,
         limits::{CAPABILITY_PATHS_MAX, EXPLAINED_PATHS_MAX, PAGE_ROWS_MAX, POLICIES_STORED_MAX},
     },
 };
@@ -101,6 +100,9 @@ pub enum ManagePolicyError {
     /// A capabilities query has no paths, or too many.
     #[error("paths: must contain 1 to {0} entries")]
     Paths(usize),
+    /// A draft was to be combined with the policies of a token from another namespace.
+    #[error("accessor: the token belongs to another namespace; check the draft in that namespace")]
+    OtherNamespace,
     /// The caller's token is invalid or lacks permission, the target token is invalid, or storage
     /// failed.
     #[error(transparent)]
@@ -125,9 +127,11 @@ impl ManagePolicyError {
         match self {
             Self::NotFound => ErrorKind::NotFound,
             Self::TooMany => ErrorKind::FailedPrecondition,
-            Self::BuiltIn(..) | Self::Text(_) | Self::Empty | Self::Paths(_) => {
-                ErrorKind::InvalidArgument
-            }
+            Self::BuiltIn(..)
+            | Self::Text(_)
+            | Self::Empty
+            | Self::Paths(_)
+            | Self::OtherNamespace => ErrorKind::InvalidArgument,
             Self::Token(error) => error.kind(),
         }
     }
@@ -139,7 +143,7 @@ impl ManagePolicyError {
             Self::BuiltIn(..) => "POLICY_BUILT_IN",
             Self::Text(_) | Self::Empty => "POLICY_MALFORMED",
             Self::TooMany => "TOO_MANY_POLICIES",
-            Self::Paths(_) => "INVALID_ARGUMENT",
+            Self::Paths(_) | Self::OtherNamespace => "INVALID_ARGUMENT",
             Self::Token(error) => error.reason(),
         }
     }
@@ -245,7 +249,7 @@ pub(super) fn validate(
 /// The policy does not exist.
 pub fn read(permit: &Permit<'_, ReadPolicy>) -> Result<PolicyRecord, ManagePolicyError> {
     let ReadPolicy(name) = permit.action();
-    if name.is_root() {
+    if is_root_policy(permit.context().view, name) {
         return Ok(PolicyRecord::new(name.clone(), String::new()));
     }
     record(permit.context().view, name)?.ok_or(ManagePolicyError::NotFound)
@@ -304,7 +308,10 @@ pub fn list(
     let mut names = Vec::new();
     match after {
         Some(after) => start = successor(&view.key_of::<Policies>(after)),
-        None => names.extend([PolicyName::default_policy(), PolicyName::root()]),
+        None => {
+            names.push(PolicyName::default_policy());
+            names.extend(view.namespace().is_root().then(PolicyName::root));
+        }
     }
 
     let rows = view.scan::<Policies>((start, end.clone()), limit)?;
@@ -321,15 +328,6 @@ pub fn list(
     let stored = rows.into_iter().map(|row| row.value.name);
     names.extend(stored.filter(|name| *name != PolicyName::default_policy()));
     Ok(PolicyPage { names, next })
-}
-
-/// A token's capabilities on one path.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CapabilityReport {
-    /// The sorted capabilities: `["deny"]` for no access, or `["root"]` for full access.
-    pub capabilities: Vec<&'static str>,
-    /// The deciding rule, if an explanation was requested.
-    pub rule: Option<DecidingRule>,
 }
 
 /// Returns a token's capabilities on each path. With `explain`, also returns the deciding rules.
@@ -350,22 +348,29 @@ pub fn capabilities(
     if paths.is_empty() || paths.len() > paths_max {
         return Err(ManagePolicyError::Paths(paths_max));
     }
+
     let entry = lookup_target(permit, target)?;
     let context = permit.context();
+    let home = &entry.record().namespace;
     if explain {
         let policies = entry.record().policies.union(&entry.identity_policies());
-        require_readable(permit, &policies)?;
+        require_readable(permit, home, &policies)?;
     }
-    Ok(reports(context, &entry.acl(context)?, paths, explain)?)
+
+    let acl = context.in_namespace(home, |context| entry.acl(context))?;
+    Ok(reports(context, home, &acl, paths, explain)?)
 }
 
-/// Fails unless the caller may read all of `policies`.
+/// Fails unless the caller may read all of `policies` in `namespace`.
 pub(super) fn require_readable(
     permit: &Permit<'_, ShowCapabilities>,
+    namespace: &Namespace,
     policies: &PolicySet,
 ) -> Result<(), TokenError> {
     let read = policies.iter().cloned().map(ReadPolicy);
-    let readable = allowed(permit.context(), permit.caller(), read)?;
+    let readable = permit
+        .context()
+        .in_namespace(namespace, |context| allowed(context, permit.caller(), read))?;
     if readable.into_iter().all(|readable| readable) {
         Ok(())
     } else {
@@ -373,45 +378,19 @@ pub(super) fn require_readable(
     }
 }
 
-/// Returns the capabilities that `acl` grants on each path.
-pub(super) fn reports(
-    context: Context<'_>,
-    acl: &Acl,
-    paths: &[String],
-    explain: bool,
-) -> Result<Vec<CapabilityReport>, ReadError> {
-    let results = paths.iter().map(|path| {
-        let path = super::authorized_path(path.trim_start_matches('/'));
-        let Normalized { acl, path } = acl.normalize(context, &path)?;
-        let mut capabilities = acl.capabilities(&path);
-
-        let list = Capability::List.as_str();
-        if capabilities.contains(&list)
-            && underlying_list(context, &path)?
-                .is_some_and(|other| !acl.capabilities(&other).contains(&list))
-        {
-            capabilities.retain(|name| *name != list);
-            if capabilities.is_empty() {
-                capabilities.push(Capability::Deny.as_str());
-            }
-        }
-
-        Ok(CapabilityReport {
-            capabilities,
-            rule: explain.then(|| acl.deciding_rule(&path)),
-        })
-    });
-
-    results.collect()
-}
-
-/// Returns the merged rules of the caller's policies, or `None` for a root token.
+/// Returns the merged rules of the caller's policies, or `None` for a root token. As in OpenBao, their
+/// paths start at the root namespace.
 ///
 /// # Errors
 /// Fails if storage cannot be read.
 pub fn effective_rules(
     permit: &Permit<'_, ShowEffectiveRules>,
 ) -> Result<Option<Vec<EffectiveRule>>, ManagePolicyError> {
-    let acl = permit.caller().entry().acl(permit.context())?;
-    Ok(acl.effective_rules())
+    let entry = permit.caller().entry();
+    let mut rules = entry.acl(permit.context())?.effective_rules();
+
+    for rule in rules.iter_mut().flatten() {
+        rule.path.insert_str(0, entry.record().namespace.path());
+    }
+    Ok(rules)
 }

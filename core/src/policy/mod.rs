@@ -1,5 +1,5 @@
 //! Policies: text → [`Policy`] → [`Acl`] → [`Decision`]. Evaluation is pure; only `acl_cache`,
-//! `draft`, `manage` and `stored` access stored state. `Debug` output never includes rules or
+//! `draft`, `manage`, `report` and `stored` access stored state. `Debug` output never includes rules or
 //! parameters.
 //!
 //! ```text
@@ -24,6 +24,8 @@
 //! empty, `.` or `..` segment, no control character, and at most one trailing slash. Paths are
 //! compared byte by byte, without percent-decoding. [`Acl::normalize`] first handles the names that
 //! are case-insensitive.
+//!
+//! **Namespaces.** A rule's path is relative to its policy's namespace; see [`Acl::for_descendant`].
 
 mod acl;
 mod acl_cache;
@@ -32,6 +34,7 @@ mod capability;
 mod classes;
 mod constraints;
 mod decide;
+mod descendant;
 mod difference;
 mod draft;
 mod error;
@@ -44,6 +47,7 @@ mod outranked;
 mod parameters;
 mod parse;
 mod pattern;
+mod report;
 mod requirements;
 mod rule;
 mod rule_set;
@@ -70,9 +74,8 @@ pub use draft::{Diagnostic, DraftReport, check_draft};
 pub use error::{PolicyError, PolicyErrorKind};
 pub use explain::DecidingRule;
 pub use manage::{
-    CapabilityReport, DeletePolicy, ListPolicies, ManagePolicyError, PolicyPage, ReadPolicy,
-    ShowCapabilities, ShowEffectiveRules, WritePolicy, capabilities, delete, effective_rules, list,
-    read, write,
+    DeletePolicy, ListPolicies, ManagePolicyError, PolicyPage, ReadPolicy, ShowCapabilities,
+    ShowEffectiveRules, WritePolicy, capabilities, delete, effective_rules, list, read, write,
 };
 pub(crate) use names::has_capitals;
 pub use names::{FindName, NameInPath, NameRoute, Normalized};
@@ -80,6 +83,7 @@ pub use parameters::{
     Canonical, EntryKind, Number, Origin, Parameter, Parameters, RequestParameters, Value,
 };
 pub use parse::{decode_base64, fmt, parse, parse_base64};
+pub use report::CapabilityReport;
 pub use rule::Policy;
 pub use stored::{exists, policy_key};
 pub use stricter_routes::{STRICTER_ROUTES, StricterRoute};

@@ -182,8 +182,11 @@ impl Acl {
 
     pub(super) fn normalize_name(&self, name: NameInPath, path: &str) -> Normalized<'static> {
         let path = name.normalize(path);
+        let name = name.below(self.descendant_path());
+        let rule_path = self.rule_path(&path);
+
         // A list looks its path up with and without a trailing slash.
-        let trimmed = path.trim_end_matches('/');
+        let trimmed = rule_path.as_str().trim_end_matches('/');
         let lookups = [trimmed, &[trimmed, "/"].concat()];
 
         let set = RuleSet::normalized(self, name, |set| {
@@ -207,8 +210,9 @@ impl Acl {
             rules
         });
 
+        let acl = Self::from_sets(vec![Arc::new(set)], self.root);
         Normalized {
-            acl: Cow::Owned(Self::from_sets(vec![Arc::new(set)], self.root)),
+            acl: Cow::Owned(acl.for_descendant(self.descendant_path())),
             path: Cow::Owned(path),
         }
     }

@@ -92,6 +92,21 @@ impl Pattern {
         }
     }
 
+    /// Returns whether the pattern can match a path in `directory`, which is empty or ends in a slash.
+    pub fn reaches(&self, directory: &str) -> bool {
+        let mut segments = self.segments().into_iter();
+        for name in directory.split_terminator('/') {
+            match segments.next() {
+                Some(Segment::Prefix(start)) => return name.starts_with(start),
+                Some(Segment::Literal(literal)) if literal == name => {}
+                Some(Segment::Any) => {}
+                Some(Segment::Literal(_)) | None => return false,
+            }
+        }
+
+        segments.next().is_some()
+    }
+
     /// Returns a sort key for patterns with the same head. The greater key wins.
     pub fn precedence(&self) -> impl Ord + '_ {
         (

@@ -41,12 +41,17 @@ pub(super) fn parse_stored(record: &PolicyRecord) -> Result<Policy, ReadError> {
     Ok(policy.named(record.name.clone()))
 }
 
+/// Returns whether `name` is the `root` policy, which exists only in the root namespace.
+pub(super) fn is_root_policy(view: &View<'_>, name: &PolicyName) -> bool {
+    name.is_root() && view.namespace().is_root()
+}
+
 /// Returns whether the policy exists.
 ///
 /// # Errors
 /// Fails if storage cannot be read.
 pub fn exists(view: &View<'_>, name: &PolicyName) -> Result<bool, ReadError> {
-    if name.is_root() || *name == PolicyName::default_policy() {
+    if is_root_policy(view, name) || *name == PolicyName::default_policy() {
         return Ok(true);
     }
     let row = view.mod_revision::<Policies>(&policy_key(view.barrier(), name))?;

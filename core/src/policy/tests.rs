@@ -5,6 +5,7 @@ mod decide;
 mod format;
 mod manage;
 mod names;
+mod namespaces;
 mod parameters;
 mod parse;
 mod properties;

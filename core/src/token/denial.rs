@@ -22,7 +22,7 @@ pub(super) const GENERATE_ROOT_HINT: &str = "if no root token is available, the 
 /// caller may read the policies that contain it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Denial {
-    /// The requested logical path.
+    /// The requested logical path, relative to the namespace of the caller's token.
     pub path: String,
     /// The requested operation.
     pub operation: Operation,
@@ -37,6 +37,8 @@ pub struct Denial {
     /// Whether the caller may see the rule, because it can read the rule's policies or the rule
     /// grants it `sudo`.
     pub shows_rule: bool,
+    /// Whether the request was for the root namespace.
+    is_in_root: bool,
 }
 
 impl Denial {
@@ -52,9 +54,12 @@ impl Denial {
         let rule = normalized
             .acl
             .rule_for_operation(&normalized.path, access.operation);
+
+        // The request's namespace can have other policies with the same names.
+        let own = acl.for_own_namespace();
         let can_read = |name: &PolicyName| {
             let path = format!("sys/policies/acl/{name}");
-            acl.allows(context, &path, Operation::Read)
+            own.allows(context, &path, Operation::Read)
         };
 
         Ok(Self {
@@ -70,7 +75,8 @@ impl Denial {
                 }
                 _ => None,
             },
-            path: access.path.clone().into_owned(),
+            path: [acl.descendant_path(), &*access.path].concat(),
+            is_in_root: context.namespace().is_root(),
             operation: access.operation,
             accessor,
             reason,
@@ -120,7 +126,7 @@ impl fmt::Display for Denial {
             write!(f, " ({explanation})")?;
         }
         match self.reason {
-            DenyReason::Sudo => write!(f, "; {GENERATE_ROOT_HINT}"),
+            DenyReason::Sudo if self.is_in_root => write!(f, "; {GENERATE_ROOT_HINT}"),
             _ => Ok(()),
         }
     }

@@ -11,8 +11,8 @@ use tenure_core::{
         NewMount,
     },
     state::{AuditNonHmacKeys, MountAttributes, MountRecord, UserLockout},
-    token::{Permit, authorize},
-    types::{MountId, Path, Ttl},
+    token::{Context, Permit, authorize},
+    types::{MountId, Namespace, Path, TokenId, Ttl},
 };
 use tenure_platform::blocking::block_in_place;
 use tenure_proto::v1;
@@ -32,6 +32,7 @@ const GENERIC: &str = "generic";
 
 impl Call for v1::MountRequest {
     const ACCESS: Access = Access::Write;
+    const IN_NAMESPACES: bool = true;
     type Action = ManageMounts;
 
     fn action(&self) -> Result<ManageMounts, Error> {
@@ -48,6 +49,7 @@ impl Call for v1::MountRequest {
         let kind = MountKind::for_path(&path);
         let (backend, options) = resolve_backend(kind, self)?;
         tenure_backends::check_cluster_version(permit.context().view, kind, &backend)?;
+        tenure_backends::check_namespace(permit.context().namespace(), kind, &backend)?;
 
         if self.case_insensitive_aliases && self.case_sensitive_aliases {
             return Err(Error::invalid_argument(
@@ -100,6 +102,7 @@ impl Call for v1::MountRequest {
 
 impl Call for v1::UnmountRequest {
     const ACCESS: Access = Access::Write;
+    const IN_NAMESPACES: bool = true;
     type Action = ManageMounts;
 
     fn action(&self) -> Result<ManageMounts, Error> {
@@ -131,6 +134,7 @@ impl Call for v1::UnmountRequest {
 
 impl Call for v1::TuneMountRequest {
     const ACCESS: Access = Access::Write;
+    const IN_NAMESPACES: bool = true;
     type Action = ManageMounts;
 
     fn action(&self) -> Result<ManageMounts, Error> {
@@ -180,6 +184,7 @@ impl Call for v1::TuneMountRequest {
 
 impl Call for v1::RemountRequest {
     const ACCESS: Access = Access::Write;
+    const IN_NAMESPACES: bool = true;
     type Action = ManageMounts;
 
     fn action(&self) -> Result<ManageMounts, Error> {
@@ -205,6 +210,7 @@ impl Call for v1::RemountRequest {
 
 impl Call for v1::ListMountsRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = ManageMounts;
 
     fn action(&self) -> Result<ManageMounts, Error> {
@@ -214,6 +220,10 @@ impl Call for v1::ListMountsRequest {
             Ok(v1::MountListing::Visible) => ManageMounts::ListVisible,
             Err(_) => return Err(Error::invalid_argument("listing: unknown value")),
         })
+    }
+
+    fn runs_in_closing_namespace(&self, _context: Context<'_>) -> bool {
+        true
     }
 
     fn is_mount_lookup(&self) -> bool {
@@ -229,6 +239,8 @@ impl Call for v1::ListMountsRequest {
         let mounts = block_in_place(|| mount::list(permit))?;
         Ok(Planned::read_only(v1::ListMountsResponse {
             mounts: mounts.into_iter().map(mount_to_proto).collect(),
+            has_namespaces: matches!(permit.action(), ManageMounts::List)
+                && tenure_core::namespace::has_children(permit.context().view)?,
         }))
     }
 
@@ -241,7 +253,10 @@ impl Call for v1::ListMountsRequest {
         }
         let listed = mount::list_public(scope.context).map(|mounts| {
             let mounts = mounts.into_iter().map(public_mount_to_proto).collect();
-            Planned::read_only(v1::ListMountsResponse { mounts })
+            Planned::read_only(v1::ListMountsResponse {
+                mounts,
+                has_namespaces: false,
+            })
         });
         Some(listed.map_err(Error::from).into())
     }
@@ -249,6 +264,7 @@ impl Call for v1::ListMountsRequest {
 
 impl Call for v1::GetMountRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = ManageMounts;
 
     fn action(&self) -> Result<ManageMounts, Error> {
@@ -270,22 +286,58 @@ impl Call for v1::GetMountRequest {
         }
     }
 
+    fn runs_in_closing_namespace(&self, _context: Context<'_>) -> bool {
+        true
+    }
+
     fn is_mount_lookup(&self) -> bool {
         matches!(self.action(), Ok(ManageMounts::LookupByPath(..)))
     }
 
+    fn select_namespace(
+        &self,
+        context: Context<'_>,
+        token: Option<&TokenId>,
+    ) -> Result<Option<Namespace>, Error> {
+        match (self.action(), token) {
+            (Ok(ManageMounts::LookupByPath(path, _)), Some(token)) => {
+                Ok(mount::lookup_namespace(context, token, &path)?)
+            }
+            _ => Ok(None),
+        }
+    }
+
     fn authorize<'a>(&self, scope: &Scope<'a>) -> Result<Permit<'a, ManageMounts>, Error> {
-        authorize_read(self.action()?, scope)
+        let mut action = self.action()?;
+        if let ManageMounts::LookupByPath(path, _) = &mut action
+            && let Some(local) = path.as_str().strip_prefix(namespace_in_path(scope))
+        {
+            *path = parse_logical_path(local)?;
+        }
+
+        authorize_read(action, scope)
     }
 
     fn plan(
         &self,
         permit: &Permit<'_, ManageMounts>,
-        _scope: &Scope<'_>,
+        scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let mount = Some(mount_to_proto(mount::read(permit)?));
-        Ok(Planned::read_only(v1::GetMountResponse { mount }))
+        let mut mount = mount_to_proto(mount::read(permit)?);
+        mount.path.insert_str(0, namespace_in_path(scope));
+
+        Ok(Planned::read_only(v1::GetMountResponse {
+            mount: Some(mount),
+        }))
     }
+}
+
+/// Returns the start of a looked-up path that selected a descendant namespace, or an empty string.
+fn namespace_in_path<'a>(scope: &'a Scope<'_>) -> &'a str {
+    scope
+        .requested
+        .relative_path(scope.context.namespace())
+        .unwrap_or_default()
 }
 
 /// Authorizes reading a mount. A lookup by path first resolves the mount that serves the path.

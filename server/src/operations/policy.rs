@@ -34,6 +34,7 @@ fn parse_name(text: &str) -> Result<PolicyName, Error> {
 
 impl Call for v1::WritePolicyRequest {
     const ACCESS: Access = Access::Write;
+    const IN_NAMESPACES: bool = true;
     type Action = WritePolicy;
 
     fn action(&self) -> Result<WritePolicy, Error> {
@@ -64,6 +65,7 @@ impl Call for v1::WritePolicyRequest {
 
 impl Call for v1::ReadPolicyRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = ReadPolicy;
 
     fn action(&self) -> Result<ReadPolicy, Error> {
@@ -87,6 +89,7 @@ impl Call for v1::ReadPolicyRequest {
 
 impl Call for v1::ListPoliciesRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = ListPolicies;
 
     fn action(&self) -> Result<ListPolicies, Error> {
@@ -113,6 +116,7 @@ impl Call for v1::ListPoliciesRequest {
 
 impl Call for v1::DeletePolicyRequest {
     const ACCESS: Access = Access::Write;
+    const IN_NAMESPACES: bool = true;
     type Action = DeletePolicy;
 
     fn action(&self) -> Result<DeletePolicy, Error> {
@@ -131,6 +135,7 @@ impl Call for v1::DeletePolicyRequest {
 
 impl Call for v1::GetCapabilitiesRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = ShowCapabilities;
 
     fn action(&self) -> Result<ShowCapabilities, Error> {
@@ -166,6 +171,7 @@ impl Call for v1::GetCapabilitiesRequest {
 
 impl Call for v1::CheckPolicyRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = ShowCapabilities;
 
     fn action(&self) -> Result<ShowCapabilities, Error> {
@@ -241,6 +247,7 @@ fn require_writable(scope: &Scope<'_>, name: &PolicyName) -> Result<(), Error> {
 
 impl Call for v1::GetEffectiveRulesRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = ShowEffectiveRules;
 
     fn action(&self) -> Result<ShowEffectiveRules, Error> {

@@ -263,6 +263,10 @@ impl HttpCall for v1::ListMountsRequest {
         match input.pattern {
             AUTHS => Reply::data_and_fields(auth),
             VISIBLE_MOUNTS => Reply::data(json!({ "secret": secret, "auth": auth })),
+            // Clients read every entry of `data` as a mount.
+            _ if response.has_namespaces => {
+                Reply::data_and_fields(secret).with_top_level_field("has_namespaces", true.into())
+            }
             _ => Reply::data_and_fields(secret),
         }
     }
