@@ -4,7 +4,7 @@ import { Channel, ChannelCredentials, ClientOptions, credentials, ServiceError }
 // A service that is configured for another namespace must not use the root's secrets.
 const variable = ["TENURE_NAMESPACE", "BAO_NAMESPACE", "VAULT_NAMESPACE"].find((name) => process.env[name]);
 if (variable && !/^[ \t\r\n]*[/ ]*(root)?[/ ]*[ \t\r\n]*$/.test(process.env[variable]!)) {
-  throw new Error(`Tenure has only the root namespace; unset ${variable} or set TENURE_NAMESPACE=root`);
+  throw new Error(`this client supports only the root namespace; unset ${variable} or set TENURE_NAMESPACE=root`);
 }
 
 const nodes = process.env.TENURE_ADDR!.split(",").map((address) => new URL(address));

@@ -18,7 +18,7 @@ use crate::{
 const UNSUPPORTED: [(&str, &str, &str); 14] = [
     (
         "sys/namespaces/",
-        "Tenure has no namespaces.",
+        "Namespaces are not copied.",
         "Copy each one to its own cluster with -source-namespace.",
     ),
     ("sys/policies/egp/", SENTINEL.0, SENTINEL.1),

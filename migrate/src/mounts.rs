@@ -228,6 +228,26 @@ pub(crate) fn adapt(migration: &Migration, mount: &mut Mount) {
     }
 }
 
+/// Predicts that Tenure rejects a mount at or under a namespace. The rehearsal's server has none.
+async fn check_namespaces(migration: &Migration, mount: &Mount) -> Result<()> {
+    let names = match migration.target.list("sys/namespaces/").await {
+        // The token may not list them, or the server is older.
+        Err(error) if matches!(error.status, Some(400 | 403..=405 | 501)) => return Ok(()),
+        names => names?,
+    };
+
+    match names
+        .iter()
+        .find(|name| mount.path.starts_with(name.as_str()))
+    {
+        Some(name) => Err(Error::new(
+            format!("Conflict: the path belongs to Tenure's namespace {name}."),
+            "Move the mount on the source, or skip it with -exclude.",
+        )),
+        None => Ok(()),
+    }
+}
+
 pub(crate) async fn create(
     migration: &Migration,
     mount: &Mount,
@@ -269,7 +289,9 @@ pub(crate) async fn create(
 
     migration.check_rehearsal(&mount.path)?;
     let mut accessor = mount.accessor.clone();
-    if !migration.options.dry_run {
+    if migration.options.dry_run {
+        check_namespaces(migration, mount).await?;
+    } else {
         let names = [
             "type",
             "description",

@@ -6,6 +6,7 @@
 
 mod key;
 mod metrics;
+mod prefix;
 mod renewal;
 pub mod response;
 mod single_flight;
@@ -23,6 +24,7 @@ use tracing::debug;
 
 pub use self::key::{Key, KeyHasher, TokenHash};
 use self::metrics::CacheMetrics;
+use self::prefix::is_issued_under;
 use self::response::{CachedResponse, LeaseInfo, Leased, fresh_until};
 pub use self::single_flight::{
     FlightGuard, FlightOutcome, FlightRole, SingleFlight, wait_for_outcome,
@@ -47,7 +49,7 @@ pub enum Revocation {
     Accessor(String),
     /// A lease.
     Lease(String),
-    /// The leases under a path, and the tokens issued there.
+    /// The leases under a path, and the tokens issued there. The path starts at the root namespace.
     Prefix(String),
 }
 
@@ -188,12 +190,12 @@ impl Cache {
 
         let mut store = self.store();
         // Identical requests may have run concurrently, and each caller uses its own response.
-        // Serve the first response from the cache. Store later and non-renewable responses under a
+        // Serve the first response from the cache. Store later and non-reusable responses under a
         // key that no request matches, so that they are tracked but never served.
         let is_key_taken = store
             .find(&request.key, now)
             .is_some_and(|first| first.credential != entry.credential);
-        let key = if is_key_taken || !info.renewable {
+        let key = if is_key_taken || !info.is_reusable() {
             self.unserved_key(&entry.credential)
         } else {
             request.key
@@ -255,17 +257,14 @@ impl Cache {
     fn remove_prefix(&self, prefix: &str, caller: Option<&Secret>) -> Vec<RemovedEntry> {
         let caller = caller.map(|token| self.keys.for_token(token));
         let mut store = self.store();
-        let under_prefix = store.remove_all(|entry| match &entry.credential {
-            CachedCredential::Lease(id) => is_under_prefix(id, prefix),
-            CachedCredential::Token(..) => {
-                let path = entry.path.strip_prefix("/v1/").unwrap_or(&entry.path);
-                is_under_prefix(path, prefix)
-            }
-        });
-        let (mut removed, others): (Vec<_>, Vec<_>) = under_prefix.into_iter().partition(|(_, entry)| {
-            entry.owner == caller
-                && matches!(&entry.credential, CachedCredential::Lease(id) if is_under_prefix(id, prefix))
-        });
+        let under_prefix =
+            store.remove_all(|entry| is_issued_under(&entry.credential, &entry.path, prefix));
+        let (mut removed, others): (Vec<_>, Vec<_>) =
+            under_prefix.into_iter().partition(|(_, entry)| {
+                entry.owner == caller
+                    && matches!(entry.credential, CachedCredential::Lease(_))
+                    && is_issued_under(&entry.credential, &entry.path, prefix)
+            });
         for (_, entry) in others {
             removed.extend(store.insert(self.unserved_key(&entry.credential), entry));
         }
@@ -342,10 +341,4 @@ impl Cache {
             self.finish_eviction(&removed, "over");
         }
     }
-}
-
-/// Returns whether `path` equals `prefix` or is below it.
-fn is_under_prefix(path: &str, prefix: &str) -> bool {
-    let rest = path.strip_prefix(prefix.trim_end_matches('/'));
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

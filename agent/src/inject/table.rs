@@ -75,7 +75,7 @@ annotations! {
          only the agent mounts.");
 
     SERVICE = plain("service", Text, "", "Address of the cluster.").flag("vault-address", "AGENT_INJECT_VAULT_ADDR");
-    NAMESPACE = rejected_unless("namespace", "root", "namespaces are not supported; only the root namespace exists");
+    NAMESPACE = rejected_unless("namespace", "root", "the agent supports only the root namespace");
     TLS_SECRET = plain("tls-secret", Text, "",
         "Kubernetes Secret with certificates, mounted at `/vault/tls`.");
     CA_CERT = plain("ca-cert", Text, "", "Path to the CA certificate for verifying the cluster.");

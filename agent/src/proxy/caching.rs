@@ -8,7 +8,7 @@ use tonic::Code;
 use tonic_types::StatusExt;
 use tracing::debug;
 
-use super::{Exchange, Proxy, RequestToken, WRAP_TTL, grpc, http};
+use super::{Exchange, Proxy, RequestToken, WRAP_TTL, grpc, http, paths};
 use crate::cache::{self, CacheableRequest, FlightOutcome, Key};
 
 impl Proxy {
@@ -62,7 +62,7 @@ impl Proxy {
         // Use the request's full key as the path key for gRPC, whose path is in the message, and
         // for auth paths, whose result depends on the credentials.
         let path_key = match exchange.protocol {
-            Protocol::Http if !uri.path().starts_with("/v1/auth/") => {
+            Protocol::Http if !paths::is_auth(uri.path()) => {
                 cache.request_key(&[method, uri.path().as_bytes()])
             }
             Protocol::Grpc | Protocol::Http => key,
@@ -102,9 +102,14 @@ impl Proxy {
             (Protocol::Grpc, None) => grpc::lease_info(exchange.request.uri().path(), response),
             (Protocol::Http, None) => http::lease_info(response),
         };
-        let Some(info) = info.filter(|info| info.renewable || exchange.mode.is_internal) else {
+        let Some(info) = info.filter(|info| info.is_reusable() || exchange.mode.is_internal) else {
             return FlightOutcome::Uncacheable;
         };
+
+        // The path only resembles a login in a namespace, and its key may omit the token.
+        if exchange.plan.is_login && matches!(info.leased, cache::response::Leased::Lease { .. }) {
+            return FlightOutcome::Uncacheable;
+        }
 
         let accessor = match &exchange.caller {
             // The agent may have logged in again since. The lease belongs to the session that
@@ -135,7 +140,7 @@ impl Proxy {
             accessor,
             requested_at: exchange.requested_at,
         };
-        let outcome = if info.renewable {
+        let outcome = if info.is_reusable() {
             FlightOutcome::Cached
         } else {
             FlightOutcome::Uncacheable

@@ -204,6 +204,16 @@ mod tests {
     }
 
     #[test]
+    fn responses_from_a_namespace_are_not_reused() {
+        for body in [
+            r#"{"lease_id":"a.0123456789abcdef0123456789abcdef","renewable":true,"lease_duration":60}"#,
+            r#"{"auth":{"client_token":"t","accessor":"a.0123456789abcdef0123456789abcdef","renewable":true,"lease_duration":60}}"#,
+        ] {
+            assert!(!lease_info(&relayed(body)).unwrap().is_reusable(), "{body}");
+        }
+    }
+
+    #[test]
     fn responses_without_a_trackable_lease_are_ignored() {
         for body in [
             r#"{"lease_id":"","renewable":false,"lease_duration":0,"data":{"a":1}}"#,

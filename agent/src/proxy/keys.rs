@@ -119,7 +119,7 @@ pub const API_PROXY: KeyTable = KeyTable {
         ("when_inconsistent", Ignored(CONSISTENCY_REASON)),
         (
             "prepend_configured_namespace",
-            RejectedUnlessFalse("namespaces are not supported"),
+            RejectedUnlessFalse("the agent supports only the root namespace"),
         ),
     ],
 };

@@ -1,17 +1,53 @@
 //! Classifies logical paths for the cache. The rules are the same for HTTP and the generic gRPC
 //! calls.
+//!
+//! A path can start with a namespace, which the agent cannot tell from a mount. Each rule must
+//! therefore be safe for a secret whose path only resembles `shop/auth/…` or `shop/sys/…`.
 
 use serde_json::Value;
 use tenure_client::Secret;
+use tenure_core::types::split_first_segment;
 
 use crate::cache::Revocation;
 use crate::limits::LOGGED_PATH_BYTES_MAX;
 
+/// The routes under `sys/` whose responses can have a lease or a token.
+const SYSTEM_CREDENTIAL_ROUTES: [&str; 4] = ["leases", "mfa", "renew", "wrapping"];
+
+/// Splits a path before its first `auth/` or `sys/`, neither of which can be a namespace. The first
+/// part is empty if there is no such segment.
+fn split_namespace(path: &str) -> (&str, &str) {
+    let mut start = 0;
+    for segment in path.split_inclusive('/') {
+        match segment {
+            "auth/" | "sys/" => return path.split_at(start),
+            "cubbyhole/" | "identity/" => break,
+            _ => start += segment.len(),
+        }
+    }
+
+    ("", path)
+}
+
+fn local(path: &str) -> &str {
+    split_namespace(path).1
+}
+
+/// Returns whether `path` may belong to an auth method.
+pub fn is_auth(path: &str) -> bool {
+    local(path).starts_with("auth/")
+}
+
 /// Returns whether a response from `path` may be cached if it has a lease or token. Renewals,
 /// lookups and single-use responses may not.
 pub fn is_cacheable(path: &str) -> bool {
+    let (namespace, path) = split_namespace(path);
     match path.split_once('/') {
-        Some(("sys", rest)) => rest.starts_with("leases/grant/"),
+        Some(("sys", rest)) => {
+            let (route, _) = split_first_segment(rest);
+            let may_be_mount = !namespace.is_empty() && !SYSTEM_CREDENTIAL_ROUTES.contains(&route);
+            may_be_mount || rest.starts_with("leases/grant/")
+        }
         Some(("auth", rest)) => match rest.strip_prefix("token/") {
             Some(operation) => is_create(operation),
             None => true,
@@ -22,7 +58,7 @@ pub fn is_cacheable(path: &str) -> bool {
 
 /// Returns whether the cluster deduplicates writes to `path` by request ID.
 pub fn takes_request_id(path: &str) -> bool {
-    match path.split_once('/') {
+    match local(path).split_once('/') {
         Some(("sys", rest)) => rest.starts_with("leases/grant/"),
         Some(("auth", rest)) => rest.strip_prefix("token/").is_some_and(is_create),
         _ => true,
@@ -35,12 +71,12 @@ fn is_create(operation: &str) -> bool {
 
 /// Returns whether a write to `path` creates a token or lease, so that the proxy adds a request ID.
 pub fn creates_credential(path: &str) -> bool {
-    takes_request_id(path) && (path.starts_with("sys/") || path.starts_with("auth/"))
+    takes_request_id(path) && (local(path).starts_with("sys/") || is_auth(path))
 }
 
 /// Returns whether a write to `path` is a login, which ignores the request's token.
 pub fn is_login(path: &str) -> bool {
-    let mut segments = path.split('/');
+    let mut segments = local(path).split('/');
     segments.next() == Some("auth")
         && segments.next().is_some_and(|mount| mount != "token")
         && segments.any(|segment| segment == "login")
@@ -50,13 +86,14 @@ pub fn is_login(path: &str) -> bool {
 /// given.
 pub fn returns_own_token(path: &str) -> bool {
     matches!(
-        path,
+        local(path),
         "auth/token/lookup-self" | "auth/token/lookup" | "auth/token/renew-self"
     )
 }
 
 /// Returns what a write to `path` revokes.
 pub fn revocation(path: &str, body: &[u8]) -> Option<Revocation> {
+    let (namespace, path) = split_namespace(path);
     let field = |name: &str| {
         let fields: Value = serde_json::from_slice(body).ok()?;
         Some(fields.get(name)?.as_str()?.to_owned())
@@ -72,7 +109,7 @@ pub fn revocation(path: &str, body: &[u8]) -> Option<Revocation> {
             ("revoke", "") => field("lease_id").map(Revocation::Lease),
             ("revoke", id) => Some(Revocation::Lease(id.to_owned())),
             ("revoke-prefix" | "revoke-force", prefix) if !prefix.is_empty() => {
-                Some(Revocation::Prefix(prefix.to_owned()))
+                Some(Revocation::Prefix([namespace, prefix].concat()))
             }
             _ => None,
         };
@@ -95,8 +132,9 @@ pub fn redact_for_log(path: &str) -> String {
         let may_hold_token = TOKENS.iter().any(|prefix| segment.starts_with(prefix));
         may_hold_token && segment.len() > 20
     };
-    let may_hold_token =
-        path.starts_with("/v1/auth/token/") && !path.starts_with("/v1/auth/token/create");
+    let (prefix, rest) = split_namespace(path);
+    let may_hold_token = rest.starts_with("auth/token/") && !rest.starts_with("auth/token/create");
+    let operation_index = prefix.matches('/').count() + 2;
 
     let segments =
         path.split('/')
@@ -104,7 +142,7 @@ pub fn redact_for_log(path: &str) -> String {
             .enumerate()
             .map(|(index, segment)| {
                 // Under `auth/token/`, segments after the operation are tokens.
-                if is_token(&segment) || may_hold_token && index > 4 {
+                if is_token(&segment) || may_hold_token && index > operation_index {
                     "…"
                 } else {
                     segment
@@ -131,8 +169,45 @@ mod tests {
         ] {
             assert!(!is_cacheable(path), "{path}");
         }
-        for path in ["aws/creds/a", "auth/token/create/role", "auth/a/b/login/c"] {
+        for path in [
+            "aws/creds/a",
+            "team/sys/creds/a",
+            "auth/token/create/role",
+            "auth/a/b/login/c",
+        ] {
             assert!(is_cacheable(path), "{path}");
+        }
+    }
+
+    #[test]
+    fn a_namespace_does_not_change_how_a_path_is_classified() {
+        let rules: [fn(&str) -> bool; 5] = [
+            is_cacheable,
+            takes_request_id,
+            creates_credential,
+            is_login,
+            returns_own_token,
+        ];
+
+        for path in [
+            "auth/token/create",
+            "auth/token/lookup-self",
+            "auth/token/renew-self",
+            "auth/userpass/login/ann",
+            "database/creds/a",
+            "sys/leases/grant/auth/a",
+            "sys/leases/renew",
+            "sys/mfa/validate",
+            "sys/renew/a/b",
+            "sys/wrapping/unwrap",
+        ] {
+            let prefixed = format!("shop/eu/{path}");
+
+            assert_eq!(
+                rules.map(|rule| rule(&prefixed)),
+                rules.map(|rule| rule(path)),
+                "{path}"
+            );
         }
     }
 
@@ -170,6 +245,9 @@ mod tests {
                 r#"Some(Accessor("a"))"#,
             ),
             ("auth/token/revoke", "{}", "None"),
+            ("a/b/auth/token/revoke-self", "", "Some(OwnToken)"),
+            ("a/sys/revoke-prefix/aws", "", r#"Some(Prefix("a/aws"))"#),
+            ("cubbyhole/auth/token/revoke-self", "", "None"),
             ("sys/mounts/aws", "", "None"),
         ] {
             assert_eq!(describe(path, body), expected, "{path}");
@@ -184,6 +262,7 @@ mod tests {
             ("/v1/aws/creds/a", "/v1/aws/creds/a"),
             ("/v1/auth/token/lookup/mine", "/v1/auth/token/lookup/…"),
             ("/v1/auth/token/create/role", "/v1/auth/token/create/role"),
+            ("/v1/a/auth/token/lookup/mine", "/v1/a/auth/token/lookup/…"),
             ("/v1/x/hvs.CANARYcanaryCANARYcanary", "/v1/x/…"),
         ] {
             assert_eq!(redact_for_log(path), expected);

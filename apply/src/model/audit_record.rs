@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 use serde::{Deserialize, Serialize, Serializer, de::IgnoredAny};
 use serde_json::value::RawValue;
-use tenure_core::types::{TokenId, UnixMillis};
+use tenure_core::types::{TokenId, UnixMillis, namespace};
 
 use crate::error::printable;
 
@@ -77,6 +77,13 @@ pub(crate) struct Auth {
     pub policy_results: PolicyResults,
     pub mfa_required: bool,
     pub token_issue_time: Option<AuditTime>,
+    namespace: NamespacePart,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NamespacePart {
+    id: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -107,6 +114,7 @@ pub(crate) struct RequestPart {
     /// The token that the client presented, valid or not.
     pub client_token: String,
     pub remote_address: String,
+    namespace: NamespacePart,
     data: Option<Box<RawValue>>,
 }
 
@@ -143,6 +151,13 @@ impl Record {
             || self
                 .error
                 .starts_with("the login is subject to MFA validation")
+    }
+
+    /// Returns whether the request and its token belong to the root namespace. Otherwise the record's
+    /// paths and names refer to other objects than the root's.
+    pub fn is_in_root(&self) -> bool {
+        namespace::is_root(&self.request.namespace.id)
+            && namespace::is_root(&self.auth.namespace.id)
     }
 
     pub fn is_allowed(&self) -> bool {

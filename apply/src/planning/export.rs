@@ -8,7 +8,7 @@ use tenure_backends::{Content, Rehearsed, fields::Field, without_private_keys};
 use tenure_core::policy::DEFAULT_POLICY_TEXT;
 
 use super::{
-    order,
+    namespaces, order,
     rehearse::{Rehearser, is_redacted},
 };
 use crate::{
@@ -53,6 +53,9 @@ pub async fn export(cluster: &dyn Cluster) -> Result<Export> {
     export
         .warnings
         .extend(mfa_failure.map(|reason| format!("left out login MFA: {reason}")));
+    export
+        .warnings
+        .extend(namespaces::export_warnings(&snapshot));
     if has_audit_devices {
         let warning =
             "left out the audit devices, which belong in each node's server configuration";

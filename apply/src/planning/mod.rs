@@ -8,6 +8,7 @@ pub(crate) mod diff;
 pub(crate) mod export;
 mod issuer_ttl;
 mod mfa_edges;
+mod namespaces;
 mod normalize;
 pub(crate) mod options;
 mod order;

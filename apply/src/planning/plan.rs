@@ -10,7 +10,7 @@ use super::{
     caller::Caller,
     conflicts,
     diff::Change,
-    issuer_ttl,
+    issuer_ttl, namespaces,
     normalize::{complete_alias_case, normalize},
     options::Options,
     order, prune,
@@ -74,6 +74,12 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
     let mut plan = Plan::new(objects, mounts, snapshot, token.as_ref(), options)?;
     plan.warnings
         .extend(mfa_failure.map(|reason| format!("login MFA is not compared or pruned: {reason}")));
+
+    if plan.snapshot.has_namespaces {
+        namespaces::check_new_mounts(api, &plan.changes).await?;
+        plan.warnings
+            .push("namespaces and their contents are not compared or pruned".to_owned());
+    }
 
     if !plan.is_empty() {
         let status = api.get("sys/cluster-version").await.unwrap_or_default();

@@ -113,7 +113,7 @@ pub async fn what(cluster: &dyn Cluster, principal: &str) -> Result<AccessReview
             "found no user, role, entity or group {principal:?}; use a path such as \
              auth/userpass/users/ann, entity/NAME or group/NAME"
         ));
-        for gap in &snapshot.access_gaps {
+        for gap in snapshot.access_gaps.iter().chain(&snapshot.namespace_gap()) {
             error.add(Error::new(format!("the search is incomplete: {gap}")));
         }
         error

@@ -15,6 +15,8 @@ use crate::{
 pub(crate) struct Reply {
     pub data: Value,
     pub warnings: Vec<String>,
+    /// Whether a list of mounts reports that namespaces exist.
+    pub has_namespaces: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -48,6 +50,7 @@ impl Api<'_> {
             Ok(mut body) if (200..300).contains(&status) => Ok(Reply {
                 data: body.get_mut("data").map(Value::take).unwrap_or_default(),
                 warnings: strings(&body["warnings"]).map(str::to_owned).collect(),
+                has_namespaces: body["has_namespaces"] == true,
             }),
             body => {
                 let body = body.unwrap_or_default();

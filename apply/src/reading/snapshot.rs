@@ -54,6 +54,8 @@ pub(crate) struct Snapshot {
     pub role_id_denial: Option<String>,
     /// The reason for which login MFA could not be read.
     pub unknown_mfa: Option<String>,
+    /// Whether there are namespaces besides the root. Their objects are never read.
+    pub has_namespaces: bool,
 }
 
 impl Snapshot {
@@ -85,15 +87,17 @@ impl Snapshot {
         let mut snapshot = Self::default();
         let mut found = Vec::new();
         for (table, prefix) in [("sys/mounts", ""), ("sys/auth", "auth")] {
-            let mounts = match api.send(Method::Get, table, String::new()).await {
+            let reply = match api.send(Method::Get, table, String::new()).await {
                 Err(error) if error.status == Some(403) => {
                     snapshot.access_gaps.push(error.to_string());
                     snapshot.denied.push(error);
                     continue;
                 }
-                reply => reply?.data,
+                reply => reply?,
             };
-            let Value::Object(mounts) = mounts else {
+            snapshot.has_namespaces |= reply.has_namespaces;
+
+            let Value::Object(mounts) = reply.data else {
                 return Err(Error::new(format!(
                     "failed to read {table}: unexpected response"
                 )));
@@ -161,6 +165,12 @@ impl Snapshot {
         self.read_role_ids(api, &found, declared).await?;
         self.add_all(found);
         self.read_by_id(api, invalid).await
+    }
+
+    /// Returns the reason for which a report on access is incomplete, if namespaces exist.
+    pub fn namespace_gap(&self) -> Option<String> {
+        let reason = "the cluster has namespaces, and only the root namespace is evaluated";
+        self.has_namespaces.then(|| reason.to_owned())
     }
 
     pub(super) fn add_gap(&mut self, address: &Address, reason: String) {

@@ -109,6 +109,11 @@ impl ExistingTokens {
         let token = api
             .post("auth/token/lookup-accessor", &body, &mut Vec::new())
             .await?;
+        if !text(&token["namespace_path"]).is_empty() {
+            return Err(Error::new(
+                "the token belongs to a namespace, and only the root namespace is evaluated",
+            ));
+        }
 
         let mut tokens = Self::default();
         tokens.add(&token);

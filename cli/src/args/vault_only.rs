@@ -94,7 +94,7 @@ pub(super) const COMMANDS: &[(&[&str], &str)] = &[
         &["monitor"],
         "read the log from the server's standard error",
     ),
-    (&["namespace"], "the only namespace is root"),
+    (&["namespace"], namespace::UNSUPPORTED),
     (
         &["operator diagnose", "operator validate-config"],
         "the server validates its configuration when it starts; for a running node, use `tenure status`",
@@ -314,7 +314,7 @@ pub(super) const FLAGS: &[FlagRule] = &[
         commands: &[],
         flags: &["namespace=", "ns="],
         treatment: RejectedUnlessRoot,
-        reason: "the only namespace is root",
+        reason: namespace::UNSUPPORTED,
     },
     FlagRule {
         commands: &[],

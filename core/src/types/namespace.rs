@@ -1,8 +1,8 @@
-//! Vault's namespaces. Tenure has only the root, and rejects any other so that a request never acts
-//! on the wrong data.
+//! Namespace settings of the CLI and the agent. They support only the root, and reject any other so
+//! that a request never acts on the wrong data.
 
 /// The reason for rejecting a namespace.
-pub const UNSUPPORTED: &str = "namespaces are not supported; only the root namespace exists";
+pub const UNSUPPORTED: &str = "this client supports only the root namespace";
 
 /// Returns whether `name` is a spelling of the root namespace.
 pub fn is_root(name: &str) -> bool {

@@ -83,7 +83,7 @@ func checkNamespace() error {
 			return nil
 		}
 
-		return fmt.Errorf("tenure: %s is %q, but Tenure has only the root namespace; "+
+		return fmt.Errorf("tenure: %s is %q, but this client supports only the root namespace; "+
 			"unset %s or set TENURE_NAMESPACE=root", name, value, name)
 	}
 	return nil

@@ -27,7 +27,11 @@ fn rejections_name_the_annotation() {
             json!("true"),
             "could send the token to any server",
         ),
-        ("namespace", json!("team-a"), "namespaces are not supported"),
+        (
+            "namespace",
+            json!("team-a"),
+            "the agent supports only the root namespace",
+        ),
         (
             "agent-run-as-user",
             json!("root"),

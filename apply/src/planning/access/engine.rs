@@ -24,6 +24,7 @@ use super::{
 use crate::{
     limits::{ACCESS_STEPS_MAX, COMPARISON_STEPS_MAX},
     model::{
+        address::affects_access,
         names::{Names, sample_id},
         schema::{self, Kind},
         value::{Values, text},
@@ -196,6 +197,20 @@ impl<'a> Engine<'a> {
 
     pub(super) fn add_gap(&self, reason: String) {
         self.gaps.borrow_mut().insert(reason);
+    }
+
+    /// Returns the reasons for which a report is incomplete, including those outside the root namespace.
+    pub(super) fn reported_gaps(&self) -> Vec<String> {
+        let mut gaps = self.gaps();
+        if self.changes.is_empty()
+            || self
+                .changes
+                .iter()
+                .any(|change| affects_access(&change.address))
+        {
+            gaps.extend(self.snapshot.namespace_gap());
+        }
+        gaps
     }
 
     pub(super) fn gaps(&self) -> Vec<String> {

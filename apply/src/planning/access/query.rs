@@ -244,7 +244,11 @@ impl Engine<'_> {
             access: merge(access),
             tokens: unlisted.is_none().then(|| merge(tokens)),
             warnings,
-            incomplete: self.gaps().iter().map(|gap| printable(gap)).collect(),
+            incomplete: self
+                .reported_gaps()
+                .iter()
+                .map(|gap| printable(gap))
+                .collect(),
         }
     }
 }

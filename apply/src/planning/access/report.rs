@@ -205,7 +205,7 @@ impl Engine<'_> {
         blocks.sort();
         Report {
             blocks,
-            gaps: self.gaps(),
+            gaps: self.reported_gaps(),
             not_covered: Vec::new(),
         }
     }

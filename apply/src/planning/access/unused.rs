@@ -116,7 +116,7 @@ impl Grants {
         report
             .coverage
             .incomplete
-            .extend(engine.gaps().iter().map(|gap| printable(gap)));
+            .extend(engine.reported_gaps().iter().map(|gap| printable(gap)));
         report.coverage.not_covered.extend(NOT_COVERED);
         Ok(report)
     }

@@ -207,3 +207,16 @@ fn a_login_that_waits_for_a_code_is_not_a_failure() {
         assert_eq!(usage.changes[0].activity.result, "code required");
     }
 }
+
+#[test]
+fn a_record_from_a_namespace_is_not_read_as_the_roots() {
+    for (part, id) in [("request", "root"), ("request", "0a1b"), ("auth", "0a1b")] {
+        let mut record: Value = serde_json::from_str(&read(1, "secret/a")).unwrap();
+        record[part]["namespace"] = json!({ "id": id });
+
+        let usage = report(&[record.to_string()], Some("secret/a"), None);
+
+        assert_eq!(usage.reads.is_empty(), id != "root", "{part}");
+        assert_eq!(usage.coverage.incomplete.is_empty(), id == "root", "{part}");
+    }
+}

@@ -195,7 +195,7 @@ def _check_namespace() -> None:
             return
 
         raise ConfigError(
-            f"{name} is {value!r}, but Tenure has only the root namespace; "
+            f"{name} is {value!r}, but this client supports only the root namespace; "
             f"unset {name} or set TENURE_NAMESPACE=root"
         )
 

@@ -5,6 +5,7 @@ mod empty_answers;
 mod errors;
 mod faults;
 mod mfa;
+mod namespaces;
 mod order;
 mod property;
 mod prune;

@@ -4,7 +4,9 @@ use std::{fs::File, io};
 
 use serde::Serialize;
 use tenure_backup::{BackupFrame, Decoder, Summary};
-use tenure_core::state::{SealConfig, SealConfigs, ShareDigestSets, ShareDigests, Table, key_of};
+use tenure_core::state::{
+    SealConfig, SealConfigs, ShareDigestSets, ShareDigests, SharedTable, key_of,
+};
 use tenure_edge::process::harden;
 
 use super::{
@@ -93,7 +95,7 @@ fn read_digests(
 }
 
 /// Sets `found` if the frame has the only record of the unencrypted table `T`.
-fn find_record<T: Table<Key = ()>>(
+fn find_record<T: SharedTable<Key = ()>>(
     frame: &BackupFrame,
     found: &mut Option<T::Value>,
 ) -> Result<(), Failure> {
