@@ -4,6 +4,8 @@
 pub use tenure_aws_types::{AwsEndpoint, AwsKeys, AwsValues, is_sts_host};
 use tenure_core::types::Secret;
 
+use super::node_access::NodeAccess;
+
 /// A call to AWS. Does not implement `Debug` because it holds secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AwsCall {
@@ -28,6 +30,8 @@ pub enum AwsOperation {
 /// The credentials that sign calls, and the endpoints that receive them.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AwsAccount {
+    /// Required for the node's credential chain, region and CA bundle.
+    pub node: Option<NodeAccess>,
     /// The access key. If `None`, the node uses the default AWS credential chain.
     pub keys: Option<AwsKeys>,
     /// The region, which also selects the partition. If empty, the node's region applies.

@@ -7,7 +7,10 @@ use tenure_core::{
     types::{Secret, Ttl},
 };
 
-use super::errors::{external_rejection, external_unreachable};
+use super::{
+    errors::{external_rejection, external_unreachable},
+    node_access::NodeAccess,
+};
 
 /// The `plugin_name` of PostgreSQL connections.
 pub const POSTGRESQL_PLUGIN: &str = "postgresql-database-plugin";
@@ -30,6 +33,8 @@ pub struct DatabaseServer {
     pub plugin: &'static str,
     /// Identifies the connection pool.
     pub connection: ConnectionKey,
+    /// Required for a URL that refers to the node's sockets or files, or has no host.
+    pub node: Option<NodeAccess>,
     /// The connection URL, with placeholders for the user name and password.
     pub url: String,
     /// The name to log in with.

@@ -27,6 +27,7 @@ pub(crate) mod lockout;
 pub(crate) mod mfa;
 pub(crate) mod name_template;
 pub(crate) mod names;
+pub(crate) mod node_access;
 pub(crate) mod parameters;
 pub(crate) mod pattern;
 pub mod postgres_url;

@@ -47,8 +47,8 @@ pub async fn execute(
         ExternalCall::ApiQueries(queries) => {
             ExternalResult::ApiQueries(api_queries::send(queries, deadline).await)
         }
-        ExternalCall::GoogleIdentity(scopes) => {
-            ExternalResult::GoogleIdentity(google_identity::fetch(scopes, deadline).await)
+        ExternalCall::GoogleIdentity(node, scopes) => {
+            ExternalResult::GoogleIdentity(google_identity::fetch(*node, scopes, deadline).await)
         }
         ExternalCall::ActiveApiAddress => {
             let mut members = state
@@ -59,8 +59,8 @@ pub async fn execute(
             let active = members.find(|member| member.leader);
             ExternalResult::ActiveApiAddress(active.map(|active| active.member.api_address))
         }
-        ExternalCall::ServiceAccount => {
-            ExternalResult::ServiceAccount(service_account::read().await)
+        ExternalCall::ServiceAccount(node) => {
+            ExternalResult::ServiceAccount(service_account::read_for_mount(*node).await)
         }
         ExternalCall::Database(call) => {
             ExternalResult::Database(drivers.call_database(call, deadline).await)

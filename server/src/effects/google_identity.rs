@@ -2,7 +2,7 @@
 
 use std::env;
 
-use tenure_backends::google::GoogleIdentity;
+use tenure_backends::{NodeAccess, google::GoogleIdentity};
 use tenure_url::HttpUrl;
 use tokio::time::{Instant, timeout_at};
 
@@ -15,7 +15,11 @@ use crate::{
 const API_ENDPOINT: &str = "TENURE_GOOGLE_API_ENDPOINT";
 
 /// Returns the node's identity with a token for `scopes`, or logs why it has none.
-pub async fn fetch(scopes: &'static [&'static str], deadline: Instant) -> Option<GoogleIdentity> {
+pub async fn fetch(
+    _: NodeAccess,
+    scopes: &'static [&'static str],
+    deadline: Instant,
+) -> Option<GoogleIdentity> {
     let result = timeout_at(deadline, try_fetch(scopes))
         .await
         .unwrap_or_else(|_| Err("timed out".to_owned()));

@@ -223,3 +223,67 @@ impl Drivers {
         Ok(errors)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::{net::TcpListener, time::Duration};
+
+    use tenure_backends::database::{MYSQL_PLUGIN, POSTGRESQL_PLUGIN};
+    use tenure_core::{
+        barrier::NameHash,
+        state::ConnectionKey,
+        types::{MountId, Secret},
+    };
+
+    use super::*;
+
+    fn tenant_server(plugin: &'static str, url: &str) -> DatabaseServer {
+        DatabaseServer {
+            plugin,
+            connection: ConnectionKey {
+                mount: MountId::from_slice(&[1; 16]).unwrap(),
+                name: NameHash::ROOT,
+            },
+            node: None,
+            url: url.to_owned(),
+            username: "admin".to_owned(),
+            password: Secret::new(String::new()),
+            next_password: None,
+            ca_certificates: String::new(),
+            certificate: Secret::new(String::new()),
+            tls_server_name: String::new(),
+            connections_max: 1,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_tenant_job_cannot_use_the_nodes_sockets_or_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().display();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let drivers = Drivers::default();
+
+        for (plugin, url) in [
+            (POSTGRESQL_PLUGIN, format!("host={path}")),
+            (
+                POSTGRESQL_PLUGIN,
+                format!("host=127.0.0.1 port={port} sslrootcert={path}/ca"),
+            ),
+            (MYSQL_PLUGIN, format!("unix({path}/socket)/")),
+            (MYSQL_PLUGIN, format!("tcp(:{port})/")),
+        ] {
+            let server = tenant_server(plugin, &url);
+            let driver = drivers.database(&server).unwrap();
+            let deadline = Instant::now() + Duration::from_secs(60);
+
+            let listed = driver.list_users(&server, None, "", deadline).await;
+
+            let problem = listed.err().unwrap();
+            assert!(
+                problem.contains("only the root namespace"),
+                "{url}: {problem}"
+            );
+        }
+    }
+}

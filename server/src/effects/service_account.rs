@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use tenure_backends::external_call::ServiceAccount;
+use tenure_backends::{NodeAccess, external_call::ServiceAccount};
 use tokio::fs::read_to_string;
 
 /// Where Kubernetes mounts the service account.
@@ -18,6 +18,11 @@ pub async fn read() -> Option<ServiceAccount> {
         token: token.trim().to_owned().into(),
         ca_certificates: ca_certificates.unwrap_or_default(),
     })
+}
+
+/// Like [`read`], for a backend instead of the node itself.
+pub async fn read_for_mount(_: NodeAccess) -> Option<ServiceAccount> {
+    read().await
 }
 
 /// Returns this pod's namespace, or `None` if it has no service account mounted.

@@ -26,6 +26,7 @@ record! {
     pub(super) struct ClientConfig {
         /// Access key ID with permission to look up IAM users and roles. If unset, the node uses
         /// credentials from its environment, the AWS configuration files, or its instance or pod.
+        /// Only the root namespace can use those.
         /// Verifying a login's signature needs no credentials.
         #[prost(string, tag = 1)]
         access_key: String = Text;
@@ -76,8 +77,9 @@ impl ClientConfig {
     }
 
     /// Returns the credentials and endpoints for AWS calls.
-    pub fn account(&self) -> AwsAccount {
+    pub fn account(&self, scope: &Scope<'_>) -> AwsAccount {
         AwsAccount {
+            node: scope.node_access(),
             keys: match self.access_key.as_str() {
                 "" => None,
                 id => Some(AwsKeys {

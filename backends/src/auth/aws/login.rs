@@ -262,7 +262,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let client = ClientConfig::load(request)?;
     let signed = signed_request(request, &client)?;
     let call = AwsCall {
-        account: client.account(),
+        account: client.account(request),
         operation: AwsOperation::VerifyIdentity(signed),
     };
     let values = match request.call_external(ExternalCall::Aws(Box::new(call)))? {

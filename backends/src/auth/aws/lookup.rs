@@ -52,7 +52,7 @@ pub(super) fn has_access_to(
         return Ok(true);
     }
     let identity = request.call_aws(AwsCall {
-        account: client.account(),
+        account: client.account(request),
         operation: AwsOperation::Action(AwsAction::sts("GetCallerIdentity")),
     })?;
     match identity.get("Account").filter(|own| !own.is_empty()) {
@@ -69,7 +69,7 @@ fn credentials_for(
     account_id: &str,
 ) -> Result<AwsAccount, RequestError> {
     let Some(role) = request.get::<StsRole>(account_id)? else {
-        return Ok(client.account());
+        return Ok(client.account(request));
     };
 
     let assume = AwsAction::sts("AssumeRole")
@@ -78,7 +78,7 @@ fn credentials_for(
         .with("DurationSeconds", AWS_STS_TTL_S_MIN.to_string())
         .with("ExternalId", role.external_id);
     let values = request.call_aws(AwsCall {
-        account: client.account(),
+        account: client.account(request),
         operation: AwsOperation::Action(assume),
     })?;
 
@@ -88,6 +88,6 @@ fn credentials_for(
     };
     Ok(AwsAccount {
         keys: Some(AwsKeys::new(id, secret, values.get("SessionToken"))),
-        ..client.account()
+        ..client.account(request)
     })
 }

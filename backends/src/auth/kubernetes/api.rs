@@ -17,10 +17,9 @@ pub(super) struct ApiServer<'a> {
 
 impl<'a> ApiServer<'a> {
     pub fn new<'r: 'a>(request: &Request<'r>, config: &'a Config) -> Result<Self, RequestError> {
-        let pod = if config.disable_local_ca_jwt {
-            None
-        } else {
-            request.service_account()?
+        let pod = match request.node_access() {
+            Some(node) if !config.disable_local_ca_jwt => request.service_account(node)?,
+            _ => None,
         };
 
         Ok(Self {

@@ -9,7 +9,7 @@ use tenure_core::{
 
 use super::{claims::Claims, signature};
 use crate::{
-    Comparison, Content,
+    Comparison, Content, NodeResource,
     auth::jws::PublicKey,
     backend::Reply,
     declare::{Declared, record},
@@ -60,6 +60,7 @@ record! {
         checks_issuer: bool = Bool.named("disable_iss_validation").default("true").restricts(),
             inverted();
         /// If true, the CA certificate and service account token of Tenure's pod are not used.
+        /// They are never used outside the root namespace.
         #[prost(bool, tag = 7)]
         pub disable_local_ca_jwt: bool = Bool;
     }
@@ -76,6 +77,12 @@ impl Record for Config {
 }
 
 impl Config {
+    /// Returns whether any setting is left to the defaults from Tenure's pod.
+    fn relies_on_pod(&self) -> bool {
+        let has_defaults = self.ca_certificates.is_empty() || self.reviewer_jwt.is_empty();
+        has_defaults && !self.host.is_empty() && !self.disable_local_ca_jwt
+    }
+
     pub fn check_issuer(&self, claims: &Claims) -> Result<(), RequestError> {
         let issuer = match self.issuer.as_str() {
             "" => ISSUER_DEFAULT,
@@ -155,5 +162,13 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
 
     request.put("", &config)?;
-    Ok(Reply::default())
+
+    // This is not an error, because logins then work as on a node outside Kubernetes.
+    let problem = NodeResource::ServiceAccount
+        .require(request.node_access())
+        .err();
+    Ok(Reply {
+        warnings: Vec::from_iter(problem.filter(|_| config.relies_on_pod())),
+        ..Reply::default()
+    })
 }

@@ -26,6 +26,7 @@ use super::{
     intent::IntentRecord,
     ldap::{LdapCall, LdapOutcome},
     lockout::LoginTracker,
+    node_access::NodeAccess,
 };
 
 /// An operation that runs outside planning. Does not implement `Debug` because it may hold secrets.
@@ -56,11 +57,11 @@ pub enum ExternalCall {
     ApiQueries(Vec<HttpsRequest>),
     /// Obtains a token with these scopes for the node's Google Cloud identity. Runs only on the
     /// active node.
-    GoogleIdentity(&'static [&'static str]),
+    GoogleIdentity(NodeAccess, &'static [&'static str]),
     /// A database call. Runs only on the active node.
     Database(Box<DatabaseCall>),
     /// Reads the Kubernetes service account of the node's pod.
-    ServiceAccount,
+    ServiceAccount(NodeAccess),
     /// Looks up the API address of the active node.
     ActiveApiAddress,
     /// An AWS call. Runs only on the active node.
@@ -77,14 +78,14 @@ impl ExternalCall {
     /// cluster.
     pub fn is_for_active_node(&self) -> bool {
         match self {
-            Self::ApiQueries(_) | Self::GoogleIdentity(_) => true,
+            Self::ApiQueries(_) | Self::GoogleIdentity(..) => true,
             Self::Database(_) | Self::Aws(_) | Self::Ldap(_) | Self::WriteIntent(_) => true,
             Self::Http(call) => matches!(call.mode, HttpMode::AtMostOnce | HttpMode::Document(_)),
             Self::Compute { .. }
             | Self::ComputeParts { .. }
             | Self::SlowPlan
             | Self::ActiveApiAddress
-            | Self::ServiceAccount => false,
+            | Self::ServiceAccount(_) => false,
         }
     }
 
@@ -297,7 +298,7 @@ mod tests {
     #[test]
     fn handler_cannot_replace_or_ignore_a_pending_call() {
         type Handler = fn(&ExternalCalls) -> Result<(), RequestError>;
-        const CALL: ExternalCall = ExternalCall::ServiceAccount;
+        const CALL: ExternalCall = ExternalCall::ActiveApiAddress;
         let returns: Handler = |calls| Ok(calls.call(CALL).map(drop)?);
         let replaces: Handler = |calls| calls.call(CALL).map(drop).map_err(|_| LOGIN_DENIED);
         let ignores: Handler = |calls| calls.call(CALL).map(drop).or(Ok(()));
@@ -310,9 +311,9 @@ mod tests {
             let mut calls = ExternalCalls::default();
             assert!(matches!(
                 calls.plan(handler),
-                Planning::Suspended(ExternalCall::ServiceAccount)
+                Planning::Suspended(ExternalCall::ActiveApiAddress)
             ));
-            calls.add(CALL, ExternalResult::ServiceAccount(None));
+            calls.add(CALL, ExternalResult::ActiveApiAddress(None));
             assert!(matches!(calls.plan(handler), Planning::Finished(Ok(()))));
         }
     }

@@ -9,6 +9,7 @@ use super::{
     stored_config::{LeaseConfig, RootConfig},
 };
 use crate::{
+    NodeResource,
     aws::{AwsCall, AwsOperation},
     backend::Reply,
     declare::Declared,
@@ -33,6 +34,11 @@ pub(super) fn write_root(request: &mut Request<'_>) -> Result<Reply, RequestErro
         (fields.access_key, &root.access_key),
         secret,
     )?;
+    if root.access_key.is_empty() {
+        NodeResource::AwsCredentials
+            .require(request.node_access())
+            .map_err(|problem| RequestError::argument(fields.access_key.name, problem))?;
+    }
     if request.text(&fields.username_template)?.is_some() {
         creds::check_template(fields.username_template.name, root.template(), request)?;
     }
@@ -60,7 +66,7 @@ fn check_account(request: &Request<'_>, root: &RootConfig) -> Result<(), Request
     };
     // Use only the new key, since the old one may be deleted. The new key may still be propagating.
     let identity = request.call_aws(AwsCall {
-        account: root.account(),
+        account: root.account(request),
         operation: AwsOperation::AwaitKeyPropagation,
     })?;
     if identity.get("Account") == Some(users_account.as_str()) {

@@ -204,7 +204,7 @@ fn issue_user(
     // Record the account ID. By revocation time, the root credentials may belong to another
     // account, which would not find the user.
     let identity = request.call_aws(AwsCall {
-        account: root.account(),
+        account: root.account(request),
         operation: AwsOperation::Action(AwsAction::sts("GetCallerIdentity")),
     })?;
     let account = identity.get("Account").filter(|id| !id.is_empty());
@@ -226,7 +226,7 @@ fn issue_user(
     };
 
     let steps = AwsCredentialSteps {
-        account: root.account(),
+        account: root.account(request),
         actions: create_user_actions(&user, role_name, role),
         to_json: |values| {
             let keys = json!({
@@ -311,7 +311,7 @@ fn issue_session(
     };
 
     let values = request.call_aws(AwsCall {
-        account: root.account(),
+        account: root.account(request),
         operation: AwsOperation::Action(action),
     })?;
     let keys = session_json(values, ttl)
@@ -407,7 +407,7 @@ pub(super) fn revocation(
     let user = decode_user(record)?;
     let propagated_at = record.created.saturating_add_ms(AWS_USER_CREATION_GRACE_MS);
     Ok(CredentialRevocation::Aws(AwsUserRevocation {
-        account: RootConfig::load(scope)?.account(),
+        account: RootConfig::load(scope)?.account(scope),
         name: user.name,
         account_id: user.account,
         missing_means_deleted: propagated_at <= scope.context.now,

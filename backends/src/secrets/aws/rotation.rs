@@ -149,7 +149,7 @@ fn delete_replaced(
             secret: Secret::new(replaced.secret_key.clone()),
             session_token: None,
         }),
-        ..root.account()
+        ..root.account(request)
     };
     delete_key(request, &account, &replaced.user, &replaced.access_key)
 }
@@ -162,7 +162,7 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         ));
     }
 
-    let account = root.account();
+    let account = root.account(request);
     if let Some(replaced) = request.get::<ReplacedKey>("")? {
         delete_replaced(request, &root, &replaced)?;
     }
@@ -227,7 +227,7 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
     let new_root = root.with_key(id, secret);
     request.call_aws(AwsCall {
-        account: new_root.account(),
+        account: new_root.account(request),
         operation: AwsOperation::AwaitKeyPropagation,
     })?;
 
@@ -265,7 +265,7 @@ pub(super) fn tidy(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         return Ok(Reply::default());
     }
 
-    let account = root.account();
+    let account = root.account(request);
     let (user, keys) = list_own_keys(request, &account)?;
     for key in keys.iter().filter(|key| key.id != root.access_key) {
         if stored_intent.is_orphan(&user, key) {

@@ -28,13 +28,14 @@ record! {
     pub(super) struct RootConfig {
         /// Access key ID of an IAM user that can create and delete users. If unset, the node uses
         /// credentials from its environment, the AWS configuration files, or its instance or pod.
+        /// Only the root namespace can use those.
         #[prost(string, tag = 1)]
         pub access_key: String = Text;
         /// Secret access key for access_key.
         #[prost(string, tag = 2)]
         pub secret_key: String = Text.secret().write_only();
         /// AWS region for API calls. It also selects the AWS partition. Defaults to the region in
-        /// the node's environment or AWS profile.
+        /// the node's environment or AWS profile, or to us-east-1 outside the root namespace.
         #[prost(string, tag = 3)]
         region: String = Text, check(check_region);
         /// Custom IAM endpoint. Defaults to the AWS endpoint.
@@ -94,8 +95,9 @@ impl RootConfig {
     }
 
     /// Returns the credentials and endpoints for AWS calls.
-    pub fn account(&self) -> AwsAccount {
+    pub fn account(&self, scope: &Scope<'_>) -> AwsAccount {
         AwsAccount {
+            node: scope.node_access(),
             keys: match self.access_key.as_str() {
                 "" => None,
                 id => Some(AwsKeys {

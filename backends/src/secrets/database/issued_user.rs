@@ -113,12 +113,10 @@ pub(super) fn revocation(
         None => original.clone(),
     };
 
-    let lease = record.lease.text();
-    let issuing_path = lease
-        .rsplit_once('/')
-        .map_or(lease.as_str(), |(path, _)| path);
+    // Roles with the same path in two namespaces must not share the owner of their users' objects.
+    let issuing_path = [record.namespace.path(), record.lease.path().as_str()].concat();
     let mut revocation = DatabaseUserRevocation {
-        issuing_path: issuing_path.to_owned(),
+        issuing_path: record.namespace.id().qualify(issuing_path),
         is_retry: record.failures > 0,
         name: user.name,
         templates,

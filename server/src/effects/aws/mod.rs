@@ -9,9 +9,12 @@ mod tests;
 
 use std::time::Duration;
 
-use tenure_backends::aws::{
-    AwsAccount, AwsAction, AwsCall, AwsCredentialSteps, AwsEndpoint, AwsOperation, AwsOutcome,
-    AwsUserRevocation, AwsValues,
+use tenure_backends::{
+    NodeAccess, NodeResource,
+    aws::{
+        AwsAccount, AwsAction, AwsCall, AwsCredentialSteps, AwsEndpoint, AwsOperation, AwsOutcome,
+        AwsUserRevocation, AwsValues,
+    },
 };
 use tenure_core::lease::credential::ChangeOutcome;
 use tenure_outbound::aws::{keys::CredentialChain, query::AwsError};
@@ -42,11 +45,7 @@ impl CloudDriver for AwsDriver {
         let result = async {
             match &call.operation {
                 AwsOperation::VerifyIdentity(signed) => {
-                    let ca_certs = self
-                        .credential_chain
-                        .ca_certs()
-                        .await
-                        .map_err(AwsError::NotSent)?;
+                    let ca_certs = self.ca_certs(&call.account).await?;
                     verify_identity(&call.account, signed, &ca_certs, deadline).await
                 }
                 AwsOperation::Action(action) => {
@@ -81,6 +80,23 @@ impl CloudDriver for AwsDriver {
 }
 
 impl AwsDriver {
+    /// Returns the source of the node's own credentials and settings.
+    fn node_chain(&self, _: NodeAccess) -> &CredentialChain {
+        &self.credential_chain
+    }
+
+    /// Returns the CA certificates for an account's calls. If empty, the system's apply.
+    async fn ca_certs(&self, account: &AwsAccount) -> Result<String, AwsError> {
+        let Some(node) = account.node else {
+            return Ok(String::new());
+        };
+
+        self.node_chain(node)
+            .ca_certs()
+            .await
+            .map_err(AwsError::NotSent)
+    }
+
     async fn session(
         &self,
         account: &AwsAccount,
@@ -89,7 +105,10 @@ impl AwsDriver {
         let keys = match &account.keys {
             Some(keys) => keys.clone(),
             None => {
-                let found = timeout_at(deadline, self.credential_chain.find()).await;
+                let node = NodeResource::AwsCredentials
+                    .require(account.node)
+                    .map_err(AwsError::NotSent)?;
+                let found = timeout_at(deadline, self.node_chain(node).find()).await;
                 let timed_out = |_| {
                     AwsError::NotSent(
                         "timed out looking up the node's own AWS credentials".to_owned(),
@@ -99,9 +118,9 @@ impl AwsDriver {
             }
         };
 
-        let region = match account.region.as_str() {
-            "" => self.credential_chain.region().await.unwrap_or_default(),
-            region => region.to_owned(),
+        let region = match (account.region.as_str(), account.node) {
+            ("", Some(node)) => self.node_chain(node).region().await.unwrap_or_default(),
+            (region, _) => region.to_owned(),
         };
         let sts_region = match account.sts_region.as_str() {
             "" => region.as_str(),
@@ -112,11 +131,7 @@ impl AwsDriver {
             keys,
             iam: AwsEndpoint::iam(&region, &account.iam_endpoint),
             sts: AwsEndpoint::sts(sts_region, &account.sts_endpoint),
-            ca_certs: self
-                .credential_chain
-                .ca_certs()
-                .await
-                .map_err(AwsError::NotSent)?,
+            ca_certs: self.ca_certs(account).await?,
             retries_max: account.retries_max,
         })
     }

@@ -3,6 +3,12 @@
 use std::collections::BTreeMap;
 
 use tenure_backends::aws::{AwsKeys, SignedRequest};
+use tenure_core::{
+    barrier::{Barrier, Keyring},
+    state::View,
+    testing::{MemoryStore, TestRandom},
+    types::UnixMillis,
+};
 use tenure_outbound::aws::query::{encode_form, parse_response};
 
 use super::*;
@@ -56,8 +62,17 @@ fn driver() -> AwsDriver {
     }
 }
 
+fn root_access() -> Option<NodeAccess> {
+    let keyring = Keyring::generate(UnixMillis::new(0), &mut TestRandom::new(1));
+    let barrier = Barrier::new(&keyring).unwrap();
+    let store = MemoryStore::default();
+
+    NodeAccess::for_view(&View::root(&store, &barrier))
+}
+
 fn account(url: &str) -> AwsAccount {
     AwsAccount {
+        node: root_access(),
         keys: Some(AwsKeys::new("A", "S", None)),
         region: String::new(),
         sts_region: String::new(),
@@ -263,4 +278,44 @@ async fn the_region_and_ca_bundle_default_to_the_environment() {
     std::fs::remove_file(&bundle).unwrap();
     let error = driver.session(&configured, deadline()).await.err().unwrap();
     assert!(error.into_message().contains("CA bundle"));
+}
+
+#[tokio::test]
+async fn a_tenant_gets_nothing_from_the_nodes_environment() {
+    let dir = tempfile::tempdir().unwrap();
+    let bundle = dir.path().join("ca.pem");
+    std::fs::write(&bundle, "certificates").unwrap();
+    let driver = AwsDriver {
+        credential_chain: credential_chain(&[
+            ("AWS_ACCESS_KEY_ID", "NODE"),
+            ("AWS_SECRET_ACCESS_KEY", "secret"),
+            ("AWS_REGION", "us-gov-east-1"),
+            ("AWS_CA_BUNDLE", bundle.to_str().unwrap()),
+        ]),
+    };
+    let (url, received) = mock_server(|_| "").await;
+
+    // The root's call leaves the node's keys in the chain's cache.
+    let root = AwsAccount {
+        keys: None,
+        ..account(&url)
+    };
+    let session = driver.session(&root, deadline()).await.unwrap();
+    assert_eq!(session.keys.id, "NODE");
+
+    let with_keys = AwsAccount {
+        node: None,
+        ..account(&url)
+    };
+    let session = driver.session(&with_keys, deadline()).await.unwrap();
+    assert_eq!(session.sts.region, "us-east-1");
+    assert_eq!(session.ca_certs, "");
+
+    let user = AwsUserRevocation {
+        account: AwsAccount { node: None, ..root },
+        ..user_to_delete(&url, "1")
+    };
+    let problem = driver.revoke(&[user]).await.unwrap_err();
+    assert!(problem.contains("only the root namespace"), "{problem}");
+    assert!(received.lock().await.is_empty());
 }

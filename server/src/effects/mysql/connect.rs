@@ -16,7 +16,7 @@ use rustls::{
     RootCertStore,
     pki_types::{CertificateDer, pem::PemObject},
 };
-use tenure_backends::database::DatabaseServer;
+use tenure_backends::{NodeAccess, NodeResource, database::DatabaseServer};
 use tenure_tls::without_byte_order_marks;
 use tokio::{
     net::lookup_host,
@@ -57,9 +57,14 @@ pub(super) async fn open(
         .enable_cleartext_plugin(dsn.allows_cleartext_passwords);
 
     let (host, port) = match &dsn.address {
-        Address::Tcp { host, port } => (host, *port),
+        Address::Tcp { host, port } => (host.as_str(), *port),
+        Address::DefaultHost(port) => {
+            let node = NodeResource::DefaultHost.require(server.node)?;
+            (default_host(node), *port)
+        }
         Address::Unix(path) => {
-            return open_at(options.socket(Some(path)), server, &dsn, deadline).await;
+            let node = NodeResource::UnixSocket.require(server.node)?;
+            return open_at(with_socket(node, options, path), server, &dsn, deadline).await;
         }
     };
     options = options.tcp_port(port);
@@ -110,6 +115,14 @@ pub(super) async fn open(
     }
 
     Err(failure)
+}
+
+fn default_host(_: NodeAccess) -> &'static str {
+    "127.0.0.1"
+}
+
+fn with_socket(_: NodeAccess, options: OptsBuilder, path: &str) -> OptsBuilder {
+    options.socket(Some(path))
 }
 
 /// Logs in as another user on the server of an existing session.

@@ -40,7 +40,12 @@ const PARAMETERS_WITHOUT_EFFECT: &[&str] = &[
 /// Where the server listens.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Address {
-    Tcp { host: String, port: u16 },
+    Tcp {
+        host: String,
+        port: u16,
+    },
+    /// A TCP port without a host, which means the node itself.
+    DefaultHost(u16),
     Unix(String),
 }
 
@@ -177,9 +182,14 @@ fn parse_address(text: &str) -> Result<Address, String> {
         return Err("the URL must name only one host".to_owned());
     }
     let port = port.map_or(Ok(DEFAULT_PORT), str::parse);
+    let port = port.map_err(|_| "the URL's port is invalid")?;
+    if host.is_empty() {
+        return Ok(Address::DefaultHost(port));
+    }
+
     Ok(Address::Tcp {
-        host: if host.is_empty() { "127.0.0.1" } else { host }.to_owned(),
-        port: port.map_err(|_| "the URL's port is invalid")?,
+        host: host.to_owned(),
+        port,
     })
 }
 
@@ -222,8 +232,8 @@ mod tests {
             ("tcp([fd00::1]:1)/", tcp("fd00::1", 1)),
             ("tcp([::1])/", tcp("::1", 3306)),
             ("tcp(::1)/", tcp("::1", 3306)),
-            ("u@tcp(:3307)/", tcp("127.0.0.1", 3307)),
-            ("u:p@/shop", tcp("127.0.0.1", 3306)),
+            ("u@tcp(:3307)/", Address::DefaultHost(3307)),
+            ("u:p@/shop", Address::DefaultHost(3306)),
             ("u@unix(/run/s)/", Address::Unix("/run/s".to_owned())),
         ] {
             assert_eq!(Dsn::parse(url).unwrap().address, expected, "{url}");

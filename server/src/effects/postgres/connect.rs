@@ -8,7 +8,7 @@ use std::{
 };
 
 use rustls::ClientConfig;
-use tenure_backends::database::DatabaseServer;
+use tenure_backends::{NodeAccess, NodeResource, database::DatabaseServer};
 use tenure_core::types::Secret;
 use tokio::{
     net::{TcpStream, UnixStream, lookup_host},
@@ -160,7 +160,7 @@ pub(super) async fn verify(server: &DatabaseServer) -> Result<Option<Session>, L
 enum Endpoint<'a> {
     /// An IP address, and the name that its certificate must have.
     Tcp(SocketAddr, &'a str),
-    Unix(&'a std::path::Path),
+    Unix(NodeAccess, &'a std::path::Path),
 }
 
 struct Connector<'a> {
@@ -172,7 +172,10 @@ struct Connector<'a> {
 impl Connector<'_> {
     async fn resolve<'h>(&self, host: &'h Host) -> Result<Vec<Endpoint<'h>>, LoginError> {
         let (name, addresses) = match host {
-            Host::Unix(path) => return Ok(vec![Endpoint::Unix(path)]),
+            Host::Unix(path) => {
+                let node = NodeResource::UnixSocket.require(self.server.node)?;
+                return Ok(vec![Endpoint::Unix(node, path)]);
+            }
             Host::Tcp {
                 name,
                 ip: Some(ip),
@@ -249,7 +252,7 @@ impl Connector<'_> {
                 (Either::Left(stream), self.tls.clone().zip(Some(*name)))
             }
             // PostgreSQL does not offer TLS on Unix sockets.
-            Endpoint::Unix(path) => {
+            Endpoint::Unix(_, path) => {
                 let stream = UnixStream::connect(path).await.map_err(io_failed)?;
                 (Either::Right(stream), None)
             }

@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use rustls::{ClientConfig, sign::SingleCertAndKey};
-use tenure_backends::database::DatabaseServer;
+use tenure_backends::{NodeAccess, NodeResource, database::DatabaseServer};
 use tenure_tls::{ServerVerifier, client_config_builder_with_versions, without_byte_order_marks};
 use tokio::io::AsyncReadExt;
 use zeroize::Zeroizing;
@@ -17,7 +17,9 @@ pub(super) async fn client_config(
     address: &Address,
 ) -> Result<ClientConfig, String> {
     let ca = match &address.ca_file {
-        Some(path) if server.ca_certificates.is_empty() => read_ca_file(path).await?,
+        Some(path) if server.ca_certificates.is_empty() => {
+            read_ca_file(NodeResource::CaFile.require(server.node)?, path).await?
+        }
         _ => server.ca_certificates.clone(),
     };
     let mut verifier = ServerVerifier::new(ca.as_bytes())?;
@@ -48,7 +50,7 @@ pub(super) async fn client_config(
 
 /// Reads `sslrootcert`. All failures get the same error, so that API callers learn nothing about
 /// other files.
-async fn read_ca_file(path: &Path) -> Result<String, String> {
+async fn read_ca_file(_: NodeAccess, path: &Path) -> Result<String, String> {
     let read = async {
         let metadata = tokio::fs::metadata(path).await.ok()?;
         if !metadata.is_file() || metadata.len() > DATABASE_CA_FILE_BYTES_MAX {

@@ -11,6 +11,7 @@ use super::{
     settings::{Gsuite, KEY, secure_url},
 };
 use crate::{
+    NodeAccess, NodeResource,
     errors::external_unreachable,
     external_call::{ExternalCall, ExternalResult, KeyComputation},
     google::{ASSERTION_GRANT, PLATFORM_SCOPE, TOKEN_URI, parse_private_key, sign_assertion},
@@ -108,6 +109,13 @@ pub(super) fn check_key(file: &[u8]) -> Result<(), RequestError> {
     }
 }
 
+/// Returns the access to the node's identity, which a mount without a key file needs.
+pub(super) fn require_node_access(request: &Request<'_>) -> Result<NodeAccess, RequestError> {
+    NodeResource::GoogleIdentity
+        .require(request.node_access())
+        .map_err(|problem| invalid_key(&problem))
+}
+
 /// Returns access to the directory. `key` is the service account's key file, or empty.
 pub(super) fn obtain(
     request: &Request<'_>,
@@ -138,6 +146,7 @@ fn obtain_as_node(
     request: &Request<'_>,
     settings: &Gsuite,
 ) -> Result<DirectoryAccess, RequestError> {
+    let node = require_node_access(request)?;
     let principal = &settings.principal;
     let admin = &settings.admin;
     let scopes = if principal.is_empty() {
@@ -145,7 +154,7 @@ fn obtain_as_node(
     } else {
         &[PLATFORM_SCOPE]
     };
-    let identity = request.call_external(ExternalCall::GoogleIdentity(scopes))?;
+    let identity = request.call_external(ExternalCall::GoogleIdentity(node, scopes))?;
     let ExternalResult::GoogleIdentity(Some(identity)) = identity else {
         return Err(external_unreachable(&format!(
             "{KEY} is not set, and the node failed to obtain Google credentials; see the server log"

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 use tenure_core::{request_error::RequestError, token::ErrorKind};
 use tenure_url::HttpUrl;
 
-use super::google_token::check_key;
+use super::google_token::{check_key, require_node_access};
 use crate::{
     fields::Field,
     json,
@@ -167,7 +167,7 @@ impl ProviderConfig {
     }
 
     /// Validates the settings together with the service account's key. Returns warnings.
-    pub fn check(&self, key: &[u8]) -> Result<Vec<String>, RequestError> {
+    pub fn check(&self, request: &Request<'_>, key: &[u8]) -> Result<Vec<String>, RequestError> {
         let gsuite = match self.directory()? {
             Some(Directory::Gsuite(gsuite)) => gsuite,
             _ if key.is_empty() => return Ok(Vec::new()),
@@ -182,6 +182,8 @@ impl ProviderConfig {
                  TENURE_GOOGLE_API_ENDPOINT on the nodes instead"
             );
             return Err(invalid("directory_endpoint", &problem));
+        } else {
+            require_node_access(request)?;
         }
 
         let has_key = !key.is_empty();

@@ -278,3 +278,16 @@ fn key_is_validated_and_never_returned() {
     let twice = fixture.configure_with(json!({}), key(key_file(json!({}))));
     assert_outcome(twice, "also set");
 }
+
+#[test]
+fn a_tenant_needs_its_own_service_account() {
+    let mut fixture = Fixture::new();
+    fixture.cluster.namespace = fixture.cluster.create_namespace("a");
+    fixture.cluster.mount("auth/jwt", &crate::auth::jwt::JWT);
+
+    let without_key = json!({"gsuite_service_account": null, "directory_endpoint": null});
+    let error = fixture.configure(without_key).unwrap_err();
+    assert!(error.message.contains("only the root namespace"), "{error}");
+
+    fixture.configure(json!({})).unwrap();
+}

@@ -419,3 +419,30 @@ fn token_is_renewable_while_role_allows_account() {
     cluster.delete(ROLE_PATH).unwrap();
     assert_eq!(reason(cluster.renew(&token)), "NOT_RENEWABLE");
 }
+
+#[test]
+fn a_tenant_never_uses_the_pods_service_account() {
+    let mut cluster = TestCluster::new(1);
+    cluster.service_account = Some(PodServiceAccount {
+        token: "pod".to_owned().into(),
+        ca_certificates: "pod".to_owned(),
+    });
+    cluster.namespace = cluster.create_namespace("a");
+    cluster.mount("auth/k8s", &BACKEND);
+
+    let config = TestRequest::Write(br#"{"kubernetes_host": "k8s"}"#);
+    let warnings = cluster.request(CONFIG, config).unwrap().warnings.concat();
+    assert!(warnings.contains("only the root namespace"), "{warnings}");
+
+    let role = json!({
+        "bound_service_account_names": "orders", "bound_service_account_namespaces": "shop",
+    });
+    cluster.write(ROLE_PATH, role).unwrap();
+    let jwt = unsigned(&claims());
+    let requests = mock_api_server(&mut cluster, 201, &jwt);
+    assert_eq!(reason(cluster.log_in(LOGIN, login_data(&jwt))), "OK");
+
+    let review = requests.borrow()[0].clone();
+    assert_eq!(header(&review, "authorization"), format!("Bearer {jwt}"));
+    assert_eq!(review.ca_certs, "");
+}

@@ -65,6 +65,7 @@ impl Connection {
         DatabaseServer {
             plugin: self.plugin().driver,
             connection: connection_key(scope.context.view, scope.mount.id, name),
+            node: scope.node_access(),
             url: self.url.clone(),
             username: self.username.clone(),
             password: Secret::new(self.password.clone()),

@@ -135,7 +135,7 @@ impl Connection {
         Plugin::named(&self.plugin_name)
     }
 
-    /// Applies the TLS fields that depend on the plugin or on each other, and requires a URL.
+    /// Applies the TLS fields that depend on the plugin or on each other, and checks the URL.
     fn apply_tls_and_validate(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
         let fields = Self::FIELD;
         let plugin = self.plugin();
@@ -165,6 +165,12 @@ impl Connection {
                 fields.url.name,
                 "this field is required",
             ));
+        }
+
+        if let Some(resource) = (plugin.node_resource)(&self.url) {
+            resource
+                .require(request.node_access())
+                .map_err(|problem| RequestError::argument(fields.url.name, problem))?;
         }
         Ok(())
     }

@@ -4,6 +4,8 @@
 mod mysql;
 mod postgres;
 
+use crate::NodeResource;
+
 /// Register a new type of database here.
 const PLUGINS: &[Plugin] = &[
     postgres::PLUGIN,
@@ -59,6 +61,9 @@ pub(crate) struct Plugin {
     pub has_literal_credentials: fn(&str) -> bool,
     /// Returns a warning if the driver ignores part of the URL.
     pub url_warning: fn(&str) -> Option<&'static str>,
+    /// Returns a resource of the node that the URL refers to. This only allows an early error: the
+    /// driver checks again when it connects.
+    pub node_resource: fn(&str) -> Option<NodeResource>,
     /// Returns the parts of the URL that identify where the users are stored.
     pub database_target: fn(&str) -> String,
 }

@@ -3,7 +3,7 @@
 //! and the password is not escaped.
 
 use super::Plugin;
-use crate::database::MYSQL_PLUGIN;
+use crate::{NodeResource, database::MYSQL_PLUGIN};
 
 pub(super) const PLUGIN: Plugin = Plugin {
     name: MYSQL_PLUGIN,
@@ -17,6 +17,7 @@ pub(super) const PLUGIN: Plugin = Plugin {
     redact_url: redact,
     has_literal_credentials,
     url_warning,
+    node_resource,
     database_target,
 };
 
@@ -63,6 +64,20 @@ fn url_warning(url: &str) -> Option<&'static str> {
         .split('&')
         .any(lacks_value)
         .then_some("a parameter without `=` is ignored")
+}
+
+fn node_resource(url: &str) -> Option<NodeResource> {
+    let (server, _) = url.trim().rsplit_once('/')?;
+    let (_, _, server) = split(server);
+    let (protocol, address) = server.split_once('(').unwrap_or((server, ""));
+    let address = address.trim_end_matches(')');
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+
+    match (protocol, host) {
+        ("unix", _) => Some(NodeResource::UnixSocket),
+        ("" | "tcp" | "tcp4" | "tcp6", "" | "[]") => Some(NodeResource::DefaultHost),
+        _ => None,
+    }
 }
 
 /// Returns the address. Accounts belong to the server, so the database name does not matter.

@@ -2,6 +2,7 @@
 
 use super::Plugin;
 use crate::{
+    NodeResource,
     database::POSTGRESQL_PLUGIN,
     postgres_url::{Parameter, parse, split_credentials, split_scheme},
 };
@@ -18,6 +19,7 @@ pub(super) const PLUGIN: Plugin = Plugin {
     redact_url: redact,
     has_literal_credentials,
     url_warning: |_| None,
+    node_resource,
     database_target,
 };
 
@@ -56,6 +58,19 @@ fn has_literal_credentials(url: &str) -> bool {
         "user" => is_literal(value, "{{username}}"),
         "password" => is_literal(value, "{{password}}"),
         _ => false,
+    })
+}
+
+fn node_resource(url: &str) -> Option<NodeResource> {
+    parse(url).ok()?.iter().find_map(|(name, value)| {
+        let value = String::from_utf8_lossy(value);
+        match name.as_str() {
+            "host" if value.split(',').any(|host| host.starts_with('/')) => {
+                Some(NodeResource::UnixSocket)
+            }
+            "sslrootcert" if !matches!(&*value, "" | "system") => Some(NodeResource::CaFile),
+            _ => None,
+        }
     })
 }
 

@@ -15,6 +15,7 @@ fn address(url: &str) -> Result<Address, String> {
             mount: MountId::from_slice(&[1; 16]).unwrap(),
             name: NameHash::ROOT,
         },
+        node: None,
         tls_server_name: String::new(),
         url: url.to_owned(),
         username: "ad@min".to_owned(),
