@@ -52,6 +52,7 @@ impl Scope<'_> {
         latest_version: u64,
     ) -> Result<(), RequestError> {
         let change = SecretChange {
+            namespace: self.context.namespace().id(),
             mount: self.mount.id,
             name: Path::parse(name).map_err(|error| RequestError::argument("path", error))?,
             operation,

@@ -7,11 +7,11 @@ use crate::{
     cluster_version::is_at_least,
     names::{self, NamePath},
     state::{
-        KvDeletionKey, KvDeletions, KvMetadatas, KvVersionInfo, ReadError, SecretChange,
-        SecretEvent, SecretOperation, Txn, View,
+        KvDeletionKey, KvDeletions, KvMetadatas, KvVersionInfo, MountNamespaces, ReadError,
+        SecretChange, SecretEvent, SecretOperation, Txn, View,
     },
     token::{Context, Plan},
-    types::{MountId, UnixMillis},
+    types::{MountId, NamespaceId, UnixMillis},
 };
 
 /// Returns the number and the deletion time of each version that is still to be deleted, in
@@ -116,7 +116,9 @@ fn deletion_change(
         return Ok(None);
     }
 
+    let tenant = view.peek_row::<MountNamespaces>(&mount)?;
     Ok(names::resolve(view, mount, name)?.map(|name| SecretChange {
+        namespace: tenant.map_or(NamespaceId::ROOT, |row| row.value.id()),
         mount,
         name,
         operation: SecretOperation::Delete,
@@ -150,6 +152,7 @@ pub fn backfill_deletions(
         return Ok(None);
     }
 
+    // Namespaces are newer than the index, so only the root's mounts can be missing from it.
     let mounts = context.cache.mounts.singleton(view)?;
     let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     // A cursor without a name stands for a mount that is finished.

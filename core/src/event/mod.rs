@@ -18,14 +18,14 @@ pub use kv_deletions::{
     BackfillCursor, backfill_deletions, report_due_deletions, reschedule_deletions,
     scheduled_deletions,
 };
-pub use read::{floor, page, page_between};
+pub use read::{floor, page, page_between, resume_floor};
 pub use secrets::{
     SECRET_EVENTS_VERSION, record_secret_event, resume_recording, secret_page, start_recording,
 };
 pub use tidy::{EventTidy, EventTidyStep};
 pub use tokens::{TokenNotice, WatchedTokens};
 pub use topic::EventTopic;
-pub use watch::{WatchFilter, WatchLeases};
+pub use watch::{IN_CHILD_NAMESPACE, WatchFilter, WatchLeases};
 
 #[cfg(test)]
 mod tests;

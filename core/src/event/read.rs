@@ -1,7 +1,7 @@
 //! Reads events in pages. Event rows do not enter the read set, because no transaction depends on
 //! them.
 
-use crate::state::{Event, EventFloor, Events, ReadError, RestoreMarks, View};
+use crate::state::{Event, EventFloor, Events, Namespaces, ReadError, RestoreMarks, View};
 
 /// Returns the events of the first `rows` transactions after revision `after`, with their
 /// revisions.
@@ -27,4 +27,17 @@ pub fn floor(view: &View<'_>) -> Result<u64, ReadError> {
     let deleted = view.get::<EventFloor>(&())?.map_or(0, |row| row.value);
     let restored = view.mod_revision::<RestoreMarks>(&())?.unwrap_or(0);
     Ok(deleted.max(restored))
+}
+
+/// Returns the lowest revision after which a watch in the view's namespace can resume. A position
+/// from before the namespace was created may be from a deleted one of the same name.
+pub fn resume_floor(view: &View<'_>) -> Result<u64, ReadError> {
+    let namespace = view.namespace();
+    if namespace.is_root() {
+        return floor(view);
+    }
+
+    let row = view.peek_row::<Namespaces>(&namespace.id())?;
+    let created = row.map_or(view.revision(), |row| row.create_revision);
+    Ok(floor(view)?.max(created))
 }

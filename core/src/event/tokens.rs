@@ -8,8 +8,11 @@ use super::{EventTopic, WatchLeases, watch::is_under_prefix};
 use crate::{
     barrier::TokenHash,
     state::{Event, EventSubject},
-    token::{Context, TokenError, TokenHandle, find_by_hash, identify, is_allowed},
-    types::{TokenId, UnixMillis},
+    token::{
+        CallerToken, Context, TokenError, TokenHandle, find_by_hash, identify, is_allowed,
+        namespace_of,
+    },
+    types::{Namespace, TokenId, UnixMillis},
 };
 
 /// The tokens named in a watch request, identified by their positions in the request.
@@ -34,6 +37,8 @@ pub struct WatchedTokens {
 struct WatchedToken {
     /// `None` once the token is no longer valid.
     handle: Option<TokenHandle>,
+    /// The token's own namespace.
+    namespace: Namespace,
     delivers_leases: bool,
     /// When the result of the last check may change without a write.
     checked_until: Option<UnixMillis>,
@@ -45,6 +50,7 @@ pub enum TokenNotice {
     /// The token is invalid, expired or revoked.
     Ended,
     /// The token's policies do not allow it to watch its leases. Delivery resumes if they do again.
+    /// A valid token that cannot be used in the watch's namespace also gets this notice.
     Denied,
 }
 
@@ -74,7 +80,7 @@ impl WatchedTokens {
         };
 
         for (position, id) in (0..).zip(ids) {
-            let found = match id.as_ref().map(|id| identify(context, id)) {
+            let found = match id.as_ref().map(|id| identify_anywhere(context, id)) {
                 Some(Ok(caller)) => Some(caller),
                 Some(Err(TokenError::InvalidToken)) | None => None,
                 Some(Err(error)) => return Err(error),
@@ -95,6 +101,12 @@ impl WatchedTokens {
             }
 
             watched.tokens.push(WatchedToken {
+                namespace: found
+                    .as_ref()
+                    .map_or(context.namespace(), |caller| {
+                        &caller.entry().record().namespace
+                    })
+                    .clone(),
                 handle: found.map(|caller| TokenHandle::new(caller.entry())),
                 delivers_leases: true,
                 checked_until: None,
@@ -136,7 +148,11 @@ impl WatchedTokens {
     /// A cheap prefilter for [`matches`](Self::matches). It may return false positives.
     pub fn may_match(&self, event: &Event) -> bool {
         match &event.subject {
-            EventSubject::Prefix(path) => path.as_str().split('/').next() == Some("auth"),
+            EventSubject::Prefix(path) => {
+                let mut namespaces = self.tokens.iter().map(|token| &token.namespace);
+                path.segments().next() == Some("auth")
+                    && namespaces.any(|namespace| event.namespace.contains(namespace))
+            }
             EventSubject::Lease(_) => {
                 self.action.accepts_kind(event) && self.affects_watched_token(event)
             }
@@ -182,7 +198,9 @@ impl WatchedTokens {
             return Ok(false);
         };
         let prefix = self.action.prefix.as_ref();
-        Ok(is_match && prefix.is_none_or(|prefix| is_under_prefix(id.path(), prefix)))
+        Ok(is_match
+            && event.namespace == *context.namespace()
+            && prefix.is_none_or(|prefix| is_under_prefix(id.path(), prefix)))
     }
 
     /// Rechecks the next `count` tokens in round-robin order. Returns the earliest time at which one
@@ -241,7 +259,7 @@ impl WatchedTokens {
             return Ok(());
         };
 
-        match handle.entry(context)? {
+        match context.in_namespace(&token.namespace, |context| handle.entry(context))? {
             // A notice cannot be taken back.
             None if self.is_unconfirmed || context.view.pending_expiry().is_some() => {
                 return Err(TokenError::InvalidToken);
@@ -252,7 +270,8 @@ impl WatchedTokens {
             }
             Some(entry) => {
                 // A denied token stays watched, because its policies may change again.
-                let is_allowed = is_allowed(context, &entry, &self.action)?;
+                let is_allowed = token.namespace.contains(context.namespace())
+                    && is_allowed(context, &entry, &self.action)?;
                 if token.delivers_leases && !is_allowed {
                     if self.is_unconfirmed {
                         return Err(TokenError::InvalidToken);
@@ -267,4 +286,10 @@ impl WatchedTokens {
 
         Ok(())
     }
+}
+
+/// Identifies a token in its own namespace, so that a valid token is never reported as terminated.
+fn identify_anywhere(context: Context<'_>, id: &TokenId) -> Result<CallerToken, TokenError> {
+    let namespace = namespace_of(context, id)?.ok_or(TokenError::InvalidToken)?;
+    context.in_namespace(&namespace, |context| identify(context, id))
 }

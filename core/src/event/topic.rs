@@ -7,6 +7,7 @@
 use crate::{
     barrier::TokenHash,
     state::{Event, EventKind, EventSubject},
+    types::NamespaceId,
 };
 
 /// A class of lease and token events.
@@ -21,6 +22,8 @@ pub enum EventTopic<'a> {
     },
     /// Events about the leases at or under a path.
     LeasesUnder {
+        /// The leases' namespace.
+        namespace: NamespaceId,
         /// The path. Empty for all leases.
         prefix: &'a str,
         /// Whether the topic has only expiries and revocations.
@@ -28,17 +31,18 @@ pub enum EventTopic<'a> {
     },
     /// The expiry or revocation of one token.
     Token(TokenHash),
-    /// The expiry or revocation of any token.
-    AnyToken,
-    /// The revocation of any prefix.
-    AnyPrefix,
-    /// The revocation of a prefix under `auth`, which revokes tokens.
+    /// The expiry or revocation of any token of a namespace.
+    AnyToken(NamespaceId),
+    /// The revocation of any prefix in a namespace.
+    AnyPrefix(NamespaceId),
+    /// The revocation of a prefix under `auth`, which revokes tokens, in any namespace.
     AuthPrefix,
 }
 
 impl Event {
     /// Passes each of the event's topics to `visit`.
     pub fn for_each_topic<'a>(&'a self, mut visit: impl FnMut(EventTopic<'a>)) {
+        let namespace = self.namespace.id();
         match &self.subject {
             EventSubject::Lease(id) => {
                 let path = id.path().as_str();
@@ -52,18 +56,22 @@ impl Event {
                         .match_indices('/')
                         .filter_map(|(end, _)| path.get(..end));
                     for prefix in parents.chain(["", path]) {
-                        visit(EventTopic::LeasesUnder { prefix, ends_only });
+                        visit(EventTopic::LeasesUnder {
+                            namespace,
+                            prefix,
+                            ends_only,
+                        });
                     }
                 }
             }
             EventSubject::Token(_) => {
-                visit(EventTopic::AnyToken);
+                visit(EventTopic::AnyToken(namespace));
                 if let Some(token) = self.token {
                     visit(EventTopic::Token(token));
                 }
             }
             EventSubject::Prefix(path) => {
-                visit(EventTopic::AnyPrefix);
+                visit(EventTopic::AnyPrefix(namespace));
                 if path.segments().next() == Some("auth") {
                     visit(EventTopic::AuthPrefix);
                 }

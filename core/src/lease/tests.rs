@@ -3,8 +3,10 @@
 
 mod credentials;
 mod model;
+mod namespaces;
 mod races;
 mod scenarios;
+mod tenant_watches;
 mod topics;
 mod watched;
 
@@ -49,7 +51,7 @@ impl TestCluster {
         })
     }
 
-    fn grant_default(&mut self, caller: &TokenId, lease_path: &str) -> LeaseId {
+    pub(crate) fn grant_default(&mut self, caller: &TokenId, lease_path: &str) -> LeaseId {
         let granted = self.grant(caller, lease_path, request(TtlRequest::Default));
         granted.unwrap().info.id
     }

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     barrier::Barrier,
-    types::{MountId, Path, UnixMillis},
+    types::{MountId, Namespace, NamespaceId, Path, UnixMillis},
 };
 
 /// The table of secret events.
@@ -30,7 +30,7 @@ pub enum SecretEvent {
     Changed(SecretChange),
     /// The secrets at this mount path were replaced without an event for each: a mount was removed,
     /// moved away, moved here or upgraded.
-    MountChanged(Path),
+    MountChanged(Namespace, Path),
     /// The cluster version was raised to one that records secret events. Earlier changes have no
     /// events.
     RecordingStarted,
@@ -39,6 +39,8 @@ pub enum SecretEvent {
 /// A change to one secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecretChange {
+    /// The mount's namespace.
+    pub namespace: NamespaceId,
     /// The secret's mount.
     pub mount: MountId,
     /// The secret's name within the mount.
@@ -101,6 +103,8 @@ impl SecretEvent {
     fn to_proto(&self) -> proto::SecretEvent {
         let about = match self {
             Self::Changed(change) => About::Change(proto::SecretChange {
+                namespace_id: (!change.namespace.is_root())
+                    .then(|| change.namespace.as_bytes().to_vec()),
                 mount_id: change.mount.as_bytes().to_vec(),
                 name: change.name.as_str().to_owned(),
                 operation: change.operation as u32,
@@ -108,15 +112,27 @@ impl SecretEvent {
                 latest_version: change.latest_version,
                 at_ms: change.at.get(),
             }),
-            Self::MountChanged(path) => About::MountPath(path.as_str().to_owned()),
+            Self::MountChanged(_, path) => About::MountPath(path.as_str().to_owned()),
             Self::RecordingStarted => About::RecordingStarted(true),
         };
-        proto::SecretEvent { about: Some(about) }
+        let mount_namespace = match self {
+            Self::MountChanged(namespace, _) => namespace.to_proto(),
+            Self::Changed(_) | Self::RecordingStarted => None,
+        };
+
+        proto::SecretEvent {
+            about: Some(about),
+            mount_namespace,
+        }
     }
 
     fn from_proto(event: proto::SecretEvent) -> Option<Self> {
         Some(match event.about? {
             About::Change(change) => Self::Changed(SecretChange {
+                namespace: match change.namespace_id {
+                    Some(id) => NamespaceId::from_slice(&id)?,
+                    None => NamespaceId::ROOT,
+                },
                 mount: MountId::from_slice(&change.mount_id)?,
                 name: Path::parse_logical(&change.name).ok()?,
                 operation: SecretOperation::ALL
@@ -126,7 +142,10 @@ impl SecretEvent {
                 latest_version: change.latest_version,
                 at: UnixMillis::new(change.at_ms),
             }),
-            About::MountPath(path) => Self::MountChanged(Path::parse_logical(&path).ok()?),
+            About::MountPath(path) => Self::MountChanged(
+                Namespace::from_proto(event.mount_namespace.as_ref())?,
+                Path::parse_logical(&path).ok()?,
+            ),
             About::RecordingStarted(_) => Self::RecordingStarted,
         })
     }
@@ -165,5 +184,52 @@ impl Table for SecretEvents {
             .into_iter()
             .map(SecretEvent::from_proto)
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn events(namespace: Namespace) -> Vec<SecretEvent> {
+        let path = Path::parse("k").unwrap();
+        let change = SecretChange {
+            namespace: namespace.id(),
+            mount: MountId::from_slice(&[2; 16]).unwrap(),
+            name: path.clone(),
+            operation: SecretOperation::Write,
+            versions: Vec::new(),
+            latest_version: 3,
+            at: UnixMillis::new(4),
+        };
+
+        vec![
+            SecretEvent::Changed(change),
+            SecretEvent::MountChanged(namespace, path),
+        ]
+    }
+
+    #[test]
+    fn the_encoding_is_frozen() {
+        let tenant = proto::NamespaceRef {
+            ids: vec![1; 16],
+            path: "a/".to_owned(),
+        };
+        let id = "01".repeat(16);
+        let change = format!("0a10{}12016b180128033004", "02".repeat(16));
+
+        for (namespace, expected) in [
+            (None, format!("0801121d0a1b{change}120312016b")),
+            (
+                Some(&tenant),
+                format!("0801122f0a2d{change}3a10{id}121b12016b22160a10{id}1202612f"),
+            ),
+        ] {
+            let events = events(Namespace::from_proto(namespace).unwrap());
+            let bytes = SecretEvents::encode(&events);
+
+            assert_eq!(hex::encode(&*bytes), expected);
+            assert_eq!(SecretEvents::decode(&bytes), Some(events));
+        }
     }
 }

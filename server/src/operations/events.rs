@@ -15,6 +15,9 @@ pub struct SubscribeRequest {
     /// The glob pattern of the event types.
     #[prost(string, tag = "1")]
     pub pattern: String,
+    /// Whether the client also asks for the events of all child namespaces.
+    #[prost(bool, tag = "2")]
+    pub includes_children: bool,
 }
 
 impl Rpc for SubscribeRequest {
@@ -25,6 +28,7 @@ impl Rpc for SubscribeRequest {
 
 impl Call for SubscribeRequest {
     const ACCESS: Access = Access::Local;
+    const IN_NAMESPACES: bool = true;
     type Action = SubscribeToEvents;
 
     fn action(&self) -> Result<SubscribeToEvents, Error> {

@@ -12,6 +12,7 @@ use crate::{
 
 impl Call for v1::KvServiceWatchRequest {
     const ACCESS: Access = Access::Local;
+    const IN_NAMESPACES: bool = true;
     type Action = UseSecrets;
 
     fn action(&self) -> Result<UseSecrets, Error> {

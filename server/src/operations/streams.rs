@@ -9,9 +9,9 @@ use tenure_core::{
     lease::RenewMalformedLease,
     policy::Operation,
     state::{Event, EventKind, EventSubject, Txn},
-    token::{Action, Authorizer, Permit, RequiredAccess},
+    token::{self, Action, Authorizer, Permit, RequiredAccess},
     types::{
-        Accessor,
+        Accessor, Namespace, NamespaceId, TokenId,
         limits::{LEASES_RENEWED_AT_ONCE_MAX, LEASES_RENEWED_BYTES_MAX, WATCH_TOKENS_MAX},
     },
 };
@@ -31,6 +31,7 @@ use crate::{
 
 impl Call for v1::WatchRequest {
     const ACCESS: Access = Access::Local;
+    const IN_NAMESPACES: bool = true;
     type Action = WatchLeases;
 
     fn action(&self) -> Result<WatchLeases, Error> {
@@ -67,7 +68,7 @@ impl Call for v1::WatchRequest {
                 .ok_or_else(|| Error::invalid_argument("start_revision: must be at least 1"))?,
         };
 
-        let floor = event::floor(view)?;
+        let floor = event::resume_floor(view)?;
         if revision < floor {
             return Err(Error::compacted(floor + 1));
         }
@@ -111,7 +112,39 @@ pub fn watch_action(request: &v1::WatchRequest) -> Result<WatchLeases, Error> {
 /// never reach this code, because they are executed as separate calls.
 impl AnyCall for v1::KeepAliveRequest {
     fn kind(&self) -> CallKind {
-        CallKind::new::<Self>(Access::Write)
+        CallKind {
+            in_namespaces: true,
+            ..CallKind::new::<Self>(Access::Write)
+        }
+    }
+
+    /// Selects the namespace that each renewal would select alone. If they differ, the token's own
+    /// namespace reaches all of its leases.
+    fn select_namespace(
+        &self,
+        context: token::Context<'_>,
+        token: Option<&TokenId>,
+    ) -> Result<Option<Namespace>, Error> {
+        let Some(token) = token else {
+            return Ok(None);
+        };
+
+        let Some(own) = token::namespace_of(context, token)? else {
+            return Ok(None);
+        };
+
+        let mut selected = BTreeSet::new();
+        for renewal in self.renewals.iter().take(LEASES_RENEWED_AT_ONCE_MAX) {
+            if NamespaceId::split_suffix(&renewal.lease_id).1 == own.id() {
+                return Ok(Some(own));
+            }
+
+            let request = renewal_request(renewal);
+            selected.extend(Call::select_namespace(&request, context, Some(token))?);
+        }
+
+        let shared = selected.pop_first().filter(|_| selected.is_empty());
+        Ok(Some(shared.unwrap_or(own)))
     }
 
     fn path(&self) -> String {
@@ -229,15 +262,19 @@ fn is_lease_error(error: &Error) -> bool {
         )
 }
 
+fn renewal_request(renewal: &v1::LeaseRenewal) -> v1::RenewLeaseRequest {
+    v1::RenewLeaseRequest {
+        lease_id: renewal.lease_id.clone(),
+        increment: renewal.increment,
+    }
+}
+
 fn renew(
     scope: &Scope<'_>,
     authorizer: &Authorizer<'_>,
     renewal: &v1::LeaseRenewal,
 ) -> Result<Planned<v1::LeaseRenewed>, Error> {
-    let request = v1::RenewLeaseRequest {
-        lease_id: renewal.lease_id.clone(),
-        increment: renewal.increment,
-    };
+    let request = renewal_request(renewal);
     let parameters = CallParameters::for_stream(&request);
     let action = match request.action() {
         Ok(action) => action,

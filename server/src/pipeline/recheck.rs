@@ -1,12 +1,12 @@
 //! Checks that a caller's token is still valid and authorized, for work that outlasts its call,
 //! such as a stream. These checks write nothing, and do not count against a token's use limit.
 //!
-//! Each check gets a `Scope`: the caller and a snapshot of the state.
+//! Each check gets a `Scope`: the caller and a snapshot of the state. The first check selects the
+//! namespace. Later ones fail once it is being deleted, and never move to another of the same name.
 
 use std::time::Duration;
 
 use http::{Extensions, HeaderMap};
-use tenure_backends::external_call::ExternalCalls;
 use tenure_core::{
     policy::RequestParameters,
     state::{View, ViewReadSet},
@@ -139,14 +139,7 @@ impl Pipeline {
         let view = View::root(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load();
         let token_context = pinned.context(&view, &keys, &ttl, parameters, context.address());
-        let result = context.token().and_then(|token| {
-            check(&Scope {
-                context: token_context,
-                caller: &token::identify(token_context, token)?,
-                deadline: context.deadline,
-                external_results: &ExternalCalls::default(),
-            })
-        });
+        let result = context.with_caller(token_context, None, check);
         PendingExpiry::find(pinned, &view).map_or(Ok(result), Err)
     }
 
@@ -182,6 +175,11 @@ impl Pipeline {
         let view = View::root(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load();
         let context = pinned.context(&view, &keys, &ttl, &(), context.address());
-        token::identify(context, token).ok()
+
+        // Most tokens belong to the root, and need only one lookup.
+        token::identify(context, token).ok().or_else(|| {
+            let namespace = token::namespace_of(context, token).ok()??;
+            context.in_namespace(&namespace, |context| token::identify(context, token).ok())
+        })
     }
 }

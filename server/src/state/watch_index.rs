@@ -18,7 +18,7 @@ use tenure_core::{
     barrier::Barrier,
     event::EventTopic,
     state::{Events, SecretEvents, TAG, Table, ViewReadSet},
-    types::{MountId, UnixMillis},
+    types::{MountId, NamespaceId, UnixMillis},
 };
 use tenure_raft::state::Change;
 use tokio::sync::Notify;
@@ -43,8 +43,8 @@ pub enum Topic<'a> {
         /// Whether `name` is a directory.
         is_prefix: bool,
     },
-    /// Changes to any secret in any mount.
-    AnySecret,
+    /// Changes to any secret in any mount of a namespace.
+    AnySecret(NamespaceId),
     /// Lease or token events.
     Leases(EventTopic<'a>),
 }
@@ -145,7 +145,7 @@ impl WatchIndex {
 
         let triggers = topics.into_iter().flat_map(|topic| {
             let table = match topic {
-                Topic::Secrets { .. } | Topic::AnySecret => SecretEvents::ID,
+                Topic::Secrets { .. } | Topic::AnySecret(_) => SecretEvents::ID,
                 Topic::Leases(_) => Events::ID,
             };
             [Trigger::Topic(topic), Trigger::EventTable(table)]

@@ -10,7 +10,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::stream::BoxStream;
 use prost::Message;
 use tenure_core::{
-    event::{TokenNotice, WatchFilter, WatchLeases, WatchedTokens},
+    event::{TokenNotice, WatchFilter, WatchLeases, WatchedTokens, resume_floor},
     state::{Event, Events},
     token::{Action, authorize},
     types::{TokenId, UnixMillis},
@@ -113,6 +113,12 @@ impl Streams {
                     scope.caller,
                     Ok(permit.action().required_access()),
                 );
+            }
+
+            // The namespace may have been deleted and created again since the call was planned.
+            let floor = resume_floor(scope.context.view)?;
+            if after < floor {
+                return Err(Error::compacted(floor + 1));
             }
 
             // Count the watch against the stream limits (take its slot) before looking up the
@@ -375,7 +381,7 @@ impl Watch {
         event: &Event,
         revision: u64,
     ) -> Result<v1::LeaseEvent, Error> {
-        let mut message = event_to_proto(event, revision);
+        let mut message = event_to_proto(&self.event_filter.localize(event), revision);
         if self.action.readable {
             let payload = self.event_filter.payload(scope.context, event)?;
             message.payload = payload.map(|payload| payload.expose().clone());

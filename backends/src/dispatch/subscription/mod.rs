@@ -152,7 +152,11 @@ impl<'a> Subscriber<'a> {
     /// Returns whether the event replaced secrets without an event for each, in a mount that the
     /// subscriber has access to. The subscription must then close.
     pub fn is_interrupted_by(&self, event: &SecretEvent) -> bool {
-        matches!(event, SecretEvent::MountChanged(path) if self.acl.allows_any_under(path.as_str()))
+        let SecretEvent::MountChanged(namespace, path) = event else {
+            return false;
+        };
+
+        namespace == self.context.namespace() && self.acl.allows_any_under(path.as_str())
     }
 
     /// Returns the event for a change, if the subscriber requested it and may receive it. The event
@@ -164,6 +168,10 @@ impl<'a> Subscriber<'a> {
         &self,
         change: &SecretChange,
     ) -> Result<Option<Notification>, RequestError> {
+        if change.namespace != self.context.namespace().id() {
+            return Ok(None);
+        }
+
         let mount = mount_for_id(self.context, change.mount)?;
         Ok(mount.and_then(|mount| self.notification_in(mount, change)))
     }

@@ -4,7 +4,7 @@ use tenure_core::{
     event,
     state::{SecretEvent, Txn},
     token::{Plan, identify},
-    types::TokenId,
+    types::{Namespace, TokenId, UnixMillis},
 };
 
 use super::*;
@@ -21,6 +21,9 @@ fn received(
         let rows = event::secret_page(context.view, (0, u64::MAX), 999)?;
         let mut response = Vec::new();
         for event in rows.into_iter().flat_map(|(_, events)| events) {
+            if subscriber.is_interrupted_by(&event) {
+                response.push("interrupted".to_owned());
+            }
             if let SecretEvent::Changed(change) = event
                 && let Some(one) = subscriber.notification(&change)?
             {
@@ -119,4 +122,41 @@ fn each_event_is_authorized_on_the_path_of_its_data() {
             "PERMISSION_DENIED"
         );
     }
+}
+
+#[test]
+fn a_subscriber_receives_only_its_namespaces_events() {
+    let mut cluster = TestCluster::with_kv(1, 1);
+    cluster.stores_events = true;
+    let root = cluster.root.clone();
+    let tenant = cluster.create_namespace("a");
+
+    cluster.namespace = tenant.clone();
+    cluster.mount("kv", &crate::secrets::kv::V2);
+    cluster
+        .write("kv/config", json!({"delete_version_after": "60s"}))
+        .unwrap();
+    cluster
+        .write("kv/data/a", json!({"data": {"n": 1}}))
+        .unwrap();
+
+    // The job that reports scheduled deletions runs in the root.
+    cluster.namespace = Namespace::ROOT;
+    cluster.write("kv/a", json!({"n": 1})).unwrap();
+    cluster.mount("old", &crate::secrets::kv::V1);
+    cluster.upgrade("old");
+    cluster.advance_seconds(61);
+    cluster
+        .commit(|context, _| event::report_due_deletions(context, UnixMillis::default(), 9))
+        .unwrap();
+
+    let expected = ["kv-v1/write kv/a kv/a", "interrupted"];
+    assert_eq!(received(&mut cluster, &root, "*").unwrap(), expected);
+
+    cluster.namespace = tenant;
+    let expected = [
+        "kv-v2/data-write kv/data/a kv/data/a 1",
+        "kv-v2/data-delete kv/data/a 1",
+    ];
+    assert_eq!(received(&mut cluster, &root, "*").unwrap(), expected);
 }

@@ -67,9 +67,10 @@ impl WatchTarget {
         match event {
             SecretEvent::Changed(_) => false,
             SecretEvent::RecordingStarted => true,
-            SecretEvent::MountChanged(path) => {
+            SecretEvent::MountChanged(namespace, path) => {
                 let path = path.as_str();
-                path == own || is_below(path, own) || is_below(own, path)
+                *namespace == self.namespace
+                    && (path == own || is_below(path, own) || is_below(own, path))
             }
         }
     }

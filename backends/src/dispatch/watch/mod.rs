@@ -7,11 +7,13 @@ mod events;
 mod tests;
 
 use tenure_core::{
+    event::IN_CHILD_NAMESPACE,
     mount::{MountError, UseSecrets, route},
+    namespace,
     request_error::RequestError,
     state::MountRecord,
     token::{CallerToken, Context, ErrorKind, Permit, authorize, authorize_with},
-    types::{MountId, Path},
+    types::{MountId, Namespace, Path},
 };
 
 pub use self::events::{WatchEvent, WatchedValue};
@@ -78,6 +80,7 @@ impl WatchRequest<'_> {
 
 /// The secret or directory that a watch follows, resolved against one revision of the state.
 pub struct WatchTarget {
+    namespace: Namespace,
     mount: MountRecord,
     support: &'static WatchSupport,
     /// Empty for the whole mount.
@@ -129,8 +132,12 @@ impl WatchTarget {
         request: WatchRequest<'_>,
         path: &Path,
     ) -> Result<Self, RequestError> {
+        let first_segment = path.segments().next().unwrap_or_default();
         let route = match route(context, path) {
             Err(MountError::Reserved) => return Err(NOT_WATCHABLE),
+            Err(_) if namespace::child(context, first_segment)?.is_some() => {
+                return Err(RequestError::argument("path", IN_CHILD_NAMESPACE));
+            }
             route => route?,
         };
         if !request.mount.is_empty() && request.mount() != route.mount.path.as_str() {
@@ -156,12 +163,18 @@ impl WatchTarget {
         match problem {
             Some(problem) => Err(RequestError::argument("path", problem)),
             None => Ok(Self {
+                namespace: context.namespace().clone(),
                 mount: MountRecord::clone(&route.mount),
                 support,
                 name,
                 is_prefix: request.is_prefix,
             }),
         }
+    }
+
+    /// Returns the mount's namespace.
+    pub fn namespace(&self) -> &Namespace {
+        &self.namespace
     }
 
     /// Returns the mount's ID.

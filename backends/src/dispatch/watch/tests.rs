@@ -405,3 +405,35 @@ fn bad_paths_are_explained_only_to_callers_with_access() {
         assert!(path.contains("data") || !error.message.contains("kv/data"));
     }
 }
+
+#[test]
+fn a_watch_ignores_the_same_mount_path_in_another_namespace() {
+    let cluster = &mut cluster(2);
+    let tenant = cluster.create_namespace("a");
+
+    let seen = changes(cluster, |cluster| {
+        cluster.namespace = tenant;
+        cluster.mount("kv", &crate::secrets::kv::V1);
+        cluster.upgrade("kv");
+        put(cluster, "a", 1);
+
+        cluster.namespace = Namespace::ROOT;
+        put(cluster, "a", 2);
+    });
+
+    assert_eq!(seen, [r#"Write a 1* {"n":2}"#]);
+}
+
+#[test]
+fn a_path_in_a_child_namespace_is_explained_only_to_callers_with_access() {
+    let cluster = &mut TestCluster::new(1);
+    cluster.create_namespace("kv");
+    let root = cluster.root.clone();
+    let outsider = cluster.child();
+
+    let error = watch(cluster, &root, "secret/a", None).unwrap_err();
+    assert!(error.message.contains("child namespace"), "{error}");
+
+    let error = watch(cluster, &outsider, "secret/a", None).unwrap_err();
+    assert_eq!(error.kind, ErrorKind::PermissionDenied);
+}

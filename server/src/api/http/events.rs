@@ -26,7 +26,7 @@ const JSON: Field = Field::new("json", Bool, "Must be true: events are sent only
 const NAMESPACES: Field = Field::new(
     "namespaces",
     Text,
-    "Must be empty or `*`: there is only the root namespace.",
+    "Must be empty, or `*` in a namespace without children: a subscription covers one namespace.",
 );
 
 /// The route of event subscriptions.
@@ -39,12 +39,16 @@ pub fn subscribe(services: Arc<Services>, caller: HttpCaller, input: Input) -> R
     let handshake = Handshake::from_request(&caller)
         .and_then(|valid| check_query(&input.query).map(|()| valid));
     let pattern = input.capture().unwrap_or_default().to_owned();
+    let includes_children = input.query.get(&NAMESPACES).is_some();
     Box::pin(async move {
         let handshake = match handshake {
             Ok(handshake) => handshake,
             Err(error) => return reject(&services, &caller, Refused::from_error(&error)).await,
         };
-        let request = caller.into_request(SubscribeRequest { pattern });
+        let request = caller.into_request(SubscribeRequest {
+            pattern,
+            includes_children,
+        });
         let events = services
             .streams
             .subscribe_to_events(&services.pipeline, request);
@@ -63,7 +67,7 @@ fn check_query(query: &QueryParams) -> Result<(), Error> {
             "json: must be true; protobuf events are not supported"
         }
         None if query.get(&NAMESPACES).is_some_and(|pattern| pattern != "*") => {
-            "namespaces: there is only the root namespace"
+            "namespaces: a subscription covers one namespace; subscribe in each one separately"
         }
         None => return Ok(()),
     };

@@ -156,7 +156,10 @@ fn error_frame(status: &Status) -> CloseFrame {
         .map(|info| info.reason)
         .unwrap_or_default();
     let code = match status.code() {
-        Code::Unauthenticated | Code::PermissionDenied => CloseCode::Policy,
+        Code::Unauthenticated
+        | Code::PermissionDenied
+        | Code::InvalidArgument
+        | Code::FailedPrecondition => CloseCode::Policy,
         Code::Unavailable if reason == "STOPPING" => CloseCode::Away,
         Code::Unavailable | Code::ResourceExhausted | Code::OutOfRange => CloseCode::Again,
         _ => CloseCode::Error,

@@ -60,7 +60,7 @@ impl EventTable for SecretEvents {
                 visit(Trigger::EventTable(Self::ID));
                 continue;
             };
-            visit(Trigger::Topic(Topic::AnySecret));
+            visit(Trigger::Topic(Topic::AnySecret(change.namespace)));
 
             let name = change.name.as_str();
             let directories = name.match_indices('/').map(|(end, _)| (&name[..end], true));

@@ -177,7 +177,8 @@ mod tests {
         }
 
         fn watch(&self) -> Subscription {
-            self.index.subscribe([Topic::Leases(EventTopic::AnyPrefix)])
+            self.index
+                .subscribe([Topic::Leases(EventTopic::AnyPrefix(Namespace::ROOT.id()))])
         }
 
         /// Commits `count` transactions, each with `events` events about this prefix.
@@ -269,7 +270,9 @@ mod tests {
     #[test]
     fn large_unwatched_rows_are_not_cached_but_reach_later_watches() {
         let mut node = Node::new();
-        let _other = node.index.subscribe([Topic::Leases(EventTopic::AnyToken)]);
+        let _other = node
+            .index
+            .subscribe([Topic::Leases(EventTopic::AnyToken(Namespace::ROOT.id()))]);
         node.emit("a", 1, 1);
         node.emit("a", 2, UNWATCHED_ROW_EVENTS_MAX + 1);
         node.emit("a", 1, 1);

@@ -67,6 +67,7 @@ fn a_change_wakes_only_the_watches_of_its_secret_and_directories() {
         (subscribe(&index, Some(topic)), wakes)
     });
     let event = SecretEvent::Changed(SecretChange {
+        namespace: Namespace::ROOT.id(),
         mount: mount(1),
         name: Path::parse("a/b/c").unwrap(),
         operation: SecretOperation::Write,
@@ -141,7 +142,10 @@ fn a_lease_event_wakes_only_its_watches_unless_it_is_unreadable() {
 #[test]
 fn a_row_wakes_only_the_streams_that_depend_on_it() {
     let index = Arc::new(WatchIndex::default());
-    let mut stream = subscribe(&index, Some(Topic::Leases(EventTopic::AnyToken)));
+    let mut stream = subscribe(
+        &index,
+        Some(Topic::Leases(EventTopic::AnyToken(Namespace::ROOT.id()))),
+    );
     for byte in [1, 2] {
         authorize(&mut stream, byte, 0, 0, None);
     }

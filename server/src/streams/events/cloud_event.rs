@@ -4,19 +4,24 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 use tenure_backends::Notification;
-use tenure_core::types::UnixMillis;
+use tenure_core::types::{Namespace, UnixMillis};
 
 use crate::operations::timestamp;
 
 /// Returns the event's JSON, with a final newline, which Vault's CLI does not add.
-pub(super) fn format(id: &str, at: UnixMillis, notification: Notification) -> String {
+pub(super) fn format(
+    id: &str,
+    at: UnixMillis,
+    namespace: &Namespace,
+    notification: Notification,
+) -> String {
     let Notification {
         event_type,
         mount,
         metadata,
     } = notification;
     let metadata = BTreeMap::from_iter(metadata);
-    let event = json!({
+    let mut event = json!({
         "id": id,
         "source": "tenure",
         "specversion": "1.0",
@@ -34,6 +39,9 @@ pub(super) fn format(id: &str, at: UnixMillis, notification: Notification) -> St
             },
         },
     });
+    if !namespace.is_root() {
+        event["data"]["namespace"] = namespace.path().into();
+    }
 
     format!("{event}\n")
 }

@@ -1,5 +1,5 @@
-//! Event subscriptions (`sys/events/subscribe`): the changes of kv secrets in all mounts, from the
-//! moment of subscribing, once each and in order. Events never hold a value.
+//! Event subscriptions (`sys/events/subscribe`): the changes of kv secrets in one namespace, from
+//! the moment of subscribing, once each and in order. Events never hold a value.
 //!
 //! **Invariant:** every event is authorized on a state that has all acknowledged writes. A
 //! subscription that cannot report a change closes instead of skipping it.
@@ -13,8 +13,10 @@ use futures_util::stream::BoxStream;
 use tenure_backends::{SubscribeToEvents, Subscriber};
 use tenure_core::{
     cluster_version::{self, ClusterVersion},
+    namespace,
     request_error::RequestError,
     token::Action,
+    types::NamespaceId,
 };
 use tonic::{Request, Status};
 
@@ -56,9 +58,9 @@ impl Streams {
 
         let request = request.into_inner();
         let open = |scope: &Scope<'_>| self.open_subscription(pipeline, &context, &request, scope);
-        let (revision, slot) = open_audited(pipeline, &context, &request, open).await?;
+        let (namespace, revision, slot) = open_audited(pipeline, &context, &request, open).await?;
 
-        let subscription = self.watch_index.subscribe([Topic::AnySecret]);
+        let subscription = self.watch_index.subscribe([Topic::AnySecret(namespace)]);
         let streams = self.clone();
         let pipeline = Arc::clone(pipeline);
         tokio::spawn(async move {
@@ -66,7 +68,7 @@ impl Streams {
                 streams: &streams,
                 pipeline: &pipeline,
                 context: &context,
-                pattern: &request.pattern,
+                request: &request,
                 sender: &sender,
             };
             let result = task.run(subscription, revision).await;
@@ -80,17 +82,16 @@ impl Streams {
         Ok(stream)
     }
 
-    /// Authorizes a new subscription and counts it against the stream limits. Returns the revision
-    /// after which it reports changes.
+    /// Authorizes a new subscription and counts it against the stream limits. Returns its namespace,
+    /// and the revision after which it reports changes.
     fn open_subscription(
         &self,
         pipeline: &Pipeline,
         context: &Context,
         request: &SubscribeRequest,
         scope: &Scope<'_>,
-    ) -> Result<(u64, StreamSlot), Error> {
-        let authorized = Subscriber::authorize(scope.context, scope.caller, &request.pattern);
-        let authorized = authorized.map(drop).map_err(Error::from);
+    ) -> Result<(NamespaceId, u64, StreamSlot), Error> {
+        let authorized = authorize(scope, request).map(drop);
         let action = SubscribeToEvents(request.pattern.clone());
         let access = authorized.as_ref().map(|_| action.required_access());
         pipeline.collect_audit_details(context, scope, request.path(), access);
@@ -102,6 +103,20 @@ impl Streams {
         let view = scope.context.view;
         cluster_version::require(view, ClusterVersion::V5, "subscribing to events")
             .map_err(RequestError::from)?;
-        Ok((view.revision(), self.admit_secret_stream(pipeline, scope)?))
+
+        let slot = self.admit_secret_stream(pipeline, scope)?;
+        Ok((view.namespace().id(), view.revision(), slot))
     }
+}
+
+/// Authorizes a subscription, and checks that it can deliver all the events that it asks for.
+fn authorize<'s>(scope: &Scope<'s>, request: &SubscribeRequest) -> Result<Subscriber<'s>, Error> {
+    let subscriber = Subscriber::authorize(scope.context, scope.caller, &request.pattern)?;
+    if request.includes_children && namespace::has_children(scope.context.view)? {
+        return Err(Error::invalid_argument(
+            "namespaces: this namespace has children; subscribe in each one separately",
+        ));
+    }
+
+    Ok(subscriber)
 }

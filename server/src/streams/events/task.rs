@@ -7,10 +7,11 @@ use tenure_backends::Subscriber;
 use tenure_core::{event, state::SecretEvent, types::limits::EVENT_ROWS_READ_MAX};
 use tonic::Status;
 
-use super::{EventBatch, cloud_event};
+use super::{EventBatch, authorize, cloud_event};
 use crate::{
     error::Error,
     limits::{EVENTS_PACE_MS, WATCH_MESSAGE_BYTES},
+    operations::SubscribeRequest,
     pipeline::{Context, Pipeline, Scope},
     state::Subscription,
     streams::{StreamSender, Streams, cursor::Cursor, pin_confirmed, wait_until_readable},
@@ -20,7 +21,7 @@ pub(super) struct SubscriptionTask<'a> {
     pub(super) streams: &'a Streams,
     pub(super) pipeline: &'a Pipeline,
     pub(super) context: &'a Context,
-    pub(super) pattern: &'a str,
+    pub(super) request: &'a SubscribeRequest,
     pub(super) sender: &'a StreamSender<EventBatch>,
 }
 
@@ -89,7 +90,7 @@ impl SubscriptionTask<'_> {
         subscription: &mut Subscription,
     ) -> Result<Subscriber<'s>, Error> {
         let context = scope.context;
-        let subscriber = Subscriber::authorize(context, scope.caller, self.pattern)?;
+        let subscriber = authorize(scope, self.request)?;
         let expires = scope.caller.entry().authorized_until(context)?;
         subscription.authorized(&context.view.reads(), context.now, expires);
         Ok(subscriber)
@@ -120,8 +121,8 @@ fn read_events(
             if let SecretEvent::Changed(change) = event
                 && let Some(notification) = subscriber.notification(change)?
             {
-                let line =
-                    cloud_event::format(&format!("{revision}-{index}"), change.at, notification);
+                let id = format!("{revision}-{index}");
+                let line = cloud_event::format(&id, change.at, view.namespace(), notification);
                 bytes += line.len();
                 batch.events.push(line);
             }

@@ -114,7 +114,7 @@ impl Streams {
                 .ok_or_else(|| Error::invalid_argument("start_revision: must be at least 1"))?;
             // This view includes every revision that a client can have seen, so a later one must be
             // from another cluster.
-            let floor = event::floor(view)?;
+            let floor = event::resume_floor(view)?;
             if after < floor || after > view.revision() {
                 return Err(compacted(floor + 1));
             }
@@ -128,7 +128,8 @@ impl Streams {
 fn compacted(oldest: u64) -> Error {
     Error {
         message: "the changes since this revision are not available: they have been compacted, or \
-                  the mount or the whole state was replaced; watch again without a start revision"
+                  the mount, its namespace or the whole state was replaced; watch again without a \
+                  start revision"
             .to_owned(),
         ..Error::compacted(oldest)
     }

@@ -170,7 +170,7 @@ impl WatchTask<'_> {
         let state = &self.pipeline.state;
         let keys = state.keys.get().ok_or_else(Error::sealed)?;
         let ttl = state.ttl.load();
-        let view = View::root(&snapshot.state, &keys.barrier);
+        let view = View::new(&snapshot.state, &keys.barrier, target.namespace().clone());
         let page = Page {
             after: &unsent.next_page,
             limit: EVENT_ROWS_READ_MAX,

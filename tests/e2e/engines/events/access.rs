@@ -78,7 +78,7 @@ fn invalid_handshakes_are_rejected() {
             (TARGET.to_owned(), with("origin: https://other.test"), 403),
             (TARGET.to_owned(), with("origin: null"), 403),
             (TARGET.to_owned(), with("x-vault-wrap-ttl: 60"), 400),
-            (TARGET.to_owned(), with("x-vault-namespace: team"), 404),
+            (TARGET.to_owned(), with("x-vault-namespace: team"), 403),
             (TARGET.to_owned(), format!("x-vault-token: {token}\r\n"), 400),
             (TARGET.to_owned(), valid.replace("version: 13", "version: 8"), 400),
             (TARGET.replace("kv*", "*"), valid.clone(), 403),

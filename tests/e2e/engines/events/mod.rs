@@ -60,8 +60,13 @@ impl Socket {
 
     /// Subscribes on an existing connection.
     pub async fn upgrade(http: Http, token: &Secret) -> TestResult<Self> {
-        let mut request = format!("wss://a{TARGET}").into_client_request()?;
-        request.headers_mut().insert("x-vault-token", token.expose().parse()?);
+        Self::upgrade_at(http, TARGET, token.expose()).await
+    }
+
+    /// Like [`Self::upgrade`], with another path and query.
+    pub async fn upgrade_at(http: Http, target: &str, token: &str) -> TestResult<Self> {
+        let mut request = format!("wss://a{target}").into_client_request()?;
+        request.headers_mut().insert("x-vault-token", token.parse()?);
         Ok(Self(client_async(request, http.into_stream()).await?.0))
     }
 
@@ -89,7 +94,7 @@ impl Socket {
     }
 
     /// Checks that the next message closes the socket with this code and start of the reason.
-    async fn expect_close(mut self, code: u16, reason: &str) -> TestResult {
+    pub async fn expect_close(mut self, code: u16, reason: &str) -> TestResult {
         match self.next().await? {
             Message::Close(Some(frame))
                 if u16::from(frame.code) == code && frame.reason.starts_with(reason) =>

@@ -57,7 +57,11 @@ impl Node {
 
     fn watch(&self, prefix: &str) -> Subscription {
         let ends_only = false;
-        let topic = EventTopic::LeasesUnder { prefix, ends_only };
+        let topic = EventTopic::LeasesUnder {
+            namespace: Namespace::ROOT.id(),
+            prefix,
+            ends_only,
+        };
         self.index.subscribe([Topic::Leases(topic)])
     }
 
@@ -122,12 +126,14 @@ fn unavailable_events_are_not_indexed() {
 fn no_watch_of_secrets_skips_an_interruption() {
     let mut node = Node::with_events("");
     let mut txn = Txn::default();
-    let change = SecretEvent::MountChanged(Path::parse("kv").unwrap());
+    let change = SecretEvent::MountChanged(Namespace::ROOT, Path::parse("kv").unwrap());
     event::record_secret_event(&View::root(&node.store, &node.barrier), &mut txn, change);
     node.commit(txn);
 
     let segment = node.create_segment::<SecretEvents>(0).unwrap();
-    let watch = node.index.subscribe([Topic::AnySecret]);
+    let watch = node
+        .index
+        .subscribe([Topic::AnySecret(Namespace::ROOT.id())]);
     assert_eq!(watch.ranges_in(&segment, (0, 1)), [(0, 1)]);
 }
 
