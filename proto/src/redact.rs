@@ -28,7 +28,7 @@ redacted_debug! {
     TokenInfo: (id) (
         accessor, r#type, policies, path, meta, display_name, num_uses, orphan, renewable,
         entity_id, role, bound_cidrs, creation_time, issue_time, last_renewal_time,
-        expire_time, ttl, creation_ttl, explicit_max_ttl, period, parent_accessor,
+        expire_time, ttl, creation_ttl, explicit_max_ttl, period, parent_accessor, namespace_path,
         identity_policies
     );
     LoginRequest: (data) (path);

@@ -95,6 +95,9 @@ fn lookup_data(token: &proto::TokenInfo) -> Map<String, Value> {
     if token.period.is_some() {
         insert("period", json!(seconds(&token.period)));
     }
+    if !token.namespace_path.is_empty() {
+        insert("namespace_path", json!(token.namespace_path));
+    }
     if !token.parent_accessor.is_empty() {
         insert("parent_accessor", json!(token.parent_accessor));
     }

@@ -6,7 +6,7 @@ use crate::{
     lease,
     random::Random,
     state::{
-        Dedupes, Due, DueKind, EventKind, Leases, Op, SharedTable, Table, TimeIndex, Tokens, Txn,
+        Dedupes, Due, DueKind, EventKind, Leases, Op, SharedTable, TimeIndex, Tokens, Txn,
         strip_table_prefix,
     },
     token::{self, Context, TokenError},

@@ -68,7 +68,7 @@
 //! | 92 | [`Memberships`] | member, group ID | same as the membership, or until the entity's next login |
 //! | 93 | [`MembershipCounts`] | member | while the member has a row in table 92 |
 //! | 94 | [`GroupMembers`] | group ID, member | same as the membership |
-//! | 95 | [`EntityTombstones`] | entity ID | the max TTL of a batch token |
+//! | 95 | [`EntityTombstones`] | entity ID, namespace ID | the max TTL of a batch token |
 //! | 96 | [`OrphansByCreator`] | entity ID, token hash | same as its token |
 //! | 97 | [`MfaEnforcements`] | fixed | while there is an enforcement |
 //! | 98 | [`FormerAliases`] | name hash, entity ID | while the entity's history has that login |
@@ -76,6 +76,8 @@
 //! | 100 | [`Namespaces`] | namespace ID | until the namespace's deletion is complete |
 //! | 101 | [`NamespaceNames`] | name hash | same as the child namespace |
 //! | 102 | [`MountNamespaces`] | mount ID | same as the mount, outside the root namespace |
+//! | 103 | [`MountsByType`] | backend type hash, mount ID | same as the row in table 102 |
+//! | 104 | [`DeletionQueue`] | kind, namespace or mount ID | until the deletion is complete |
 //!
 //! A mount's rows in tables 41 to 45 and 71 are deleted at the latest when it is unmounted.
 
@@ -91,6 +93,7 @@ mod credential_queue;
 mod cubbyhole;
 mod cubbyhole_secret;
 mod dedupe;
+mod deletion_queue;
 mod dependencies;
 mod entity;
 mod entity_key;
@@ -112,6 +115,7 @@ mod lease_quotas;
 mod membership;
 mod mfa_enforcements;
 mod mount;
+mod mount_by_type;
 mod namespace;
 mod orphan_by_creator;
 mod orphan_search;
@@ -163,6 +167,7 @@ pub use credential_queue::{ConnectionKey, CredentialQueue, QueuedCredential, Rev
 pub use cubbyhole::{CubbyholeRecord, Cubbyholes};
 pub use cubbyhole_secret::{CubbyholeSecretKey, CubbyholeSecretRecord, CubbyholeSecrets};
 pub use dedupe::{DedupeRecord, Dedupes, IssueAttempt};
+pub use deletion_queue::{DeletionQueue, PendingDeletion};
 pub use dependencies::AccessRevisions;
 pub(crate) use dependencies::Dependencies;
 pub use entity::{AliasRecord, Entities, EntityRecord};
@@ -186,6 +191,7 @@ pub use lease_quotas::{LeaseQuotaRecord, LeaseQuotas, LeaseQuotasRecord};
 pub use membership::{GroupMembers, Member, MembershipCounts, Memberships};
 pub use mfa_enforcements::{MfaEnforcement, MfaEnforcements};
 pub use mount::{AuditNonHmacKeys, MountAttributes, MountRecord, Mounts, UserLockout};
+pub use mount_by_type::MountsByType;
 pub use namespace::{MountNamespaces, NamespaceNames, NamespaceRecord, Namespaces};
 pub use orphan_by_creator::OrphansByCreator;
 pub use orphan_search::{OrphanSearch, OrphanSearches};
@@ -222,7 +228,8 @@ pub use token_lease::TokenLeases;
 pub use token_role::{RoleTokenType, TokenRoleRecord, TokenRoles};
 pub use token_tuning::{TokenTuning, TokenTunings};
 pub use tombstone::{
-    EntityTombstones, OrphanMarkers, PrefixTombstones, TokenPathTombstones, Tombstones,
+    EntityTombstones, OrphanMarkers, PrefixTombstones, RevokedEntity, TokenPathTombstones,
+    Tombstones,
 };
 pub use txn::{Op, Txn};
 pub use urgency::Urgency;

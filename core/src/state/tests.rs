@@ -6,6 +6,7 @@ mod backends;
 mod credentials;
 mod entities;
 mod events;
+mod namespaces;
 mod quotas;
 mod secrets;
 mod tokens;
@@ -650,6 +651,22 @@ fn stored_encoding_is_stable() {
         }),
         ..record.clone()
     };
+
+    let stored = tenure_proto::state::NamespaceRef {
+        ids: vec![7; 16],
+        path: "a/".into(),
+    };
+    let in_tenant = TokenRecord {
+        namespace: Namespace::from_proto(Some(&stored)).unwrap(),
+        ..record.clone()
+    };
+    let expected = format!(
+        "{}d201160a10{}1202612f",
+        hex::encode(Tokens::encode(&record)),
+        "07".repeat(16)
+    );
+    assert_eq!(hex::encode(Tokens::encode(&in_tenant)), expected);
+
     let (with_login, record) = (Tokens::encode(&with_login), Tokens::encode(&record));
     let expected = format!(
         "ba0110{}c201180a10{}1201611a0104",

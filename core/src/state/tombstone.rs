@@ -8,8 +8,8 @@ use zeroize::Zeroizing;
 
 use super::table::{FORMAT, Table, known_format};
 use crate::{
-    barrier::{NameChain, TokenHash},
-    types::{EntityId, UnixMillis},
+    barrier::{NameChain, NameHash, TokenHash},
+    types::{EntityId, NamespaceId, UnixMillis},
 };
 
 /// Defines a table whose values are stored as the proto message `$message`.
@@ -99,19 +99,68 @@ tombstone_table! {
     /// - Lifetime: until no revoked token remains, and at least the max TTL of a batch token,
     ///   because batch tokens are not stored and so cannot be deleted.
     ///
-    /// The row with the empty key is not a tombstone. It is rewritten whenever a tombstone is added
-    /// to this table, so its revision is that of the latest path revocation. Each node holds that
+    /// A namespace's [revision row](Self::revision_key) is not a tombstone. It is rewritten with each
+    /// of the namespace's tombstones, so its revision is that of the latest one. Each node holds that
     /// revision in memory, and skips the tombstone lookups for tokens created after it.
     TokenPathTombstones { id: 51, name: "token_path_tombstone", key: NameChain, message: Tombstone }
+}
+
+impl TokenPathTombstones {
+    /// Precedes the namespace's ID in the key of a revision row. No path starts with it.
+    pub(crate) const REVISION_PREFIX: [u8; NameHash::BYTES] = [0; NameHash::BYTES];
+
+    /// Returns the key of a namespace's revision row. The root's is empty.
+    pub(crate) fn revision_key(namespace: NamespaceId) -> NameChain {
+        NameChain::from_slice(&[Self::REVISION_PREFIX, *namespace.as_bytes()].concat())
+            .filter(|_| !namespace.is_root())
+            .unwrap_or_default()
+    }
+
+    /// Reverses [`Self::revision_key`]. Returns `None` for the key of a tombstone.
+    pub(crate) fn revision_owner(key: &[u8]) -> Option<NamespaceId> {
+        if key.is_empty() {
+            return Some(NamespaceId::ROOT);
+        }
+
+        NamespaceId::from_slice(key.strip_prefix(&Self::REVISION_PREFIX)?)
+    }
+}
+
+/// The key of an entity tombstone: the entity's ID, and then the namespace's, unless that is the root.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RevokedEntity([[u8; EntityId::BYTES]; 2]);
+
+impl RevokedEntity {
+    pub(crate) fn new(entity: EntityId, namespace: NamespaceId) -> Self {
+        Self([*entity.as_bytes(), *namespace.as_bytes()])
+    }
+
+    fn as_bytes(&self) -> &[u8] {
+        match &self.0 {
+            [entity, namespace] if namespace == NamespaceId::ROOT.as_bytes() => entity.as_slice(),
+            both => both.as_flattened(),
+        }
+    }
+
+    fn from_slice(bytes: &[u8]) -> Option<Self> {
+        let (entity, namespace) = bytes.split_at_checked(EntityId::BYTES)?;
+        let namespace = match namespace {
+            [] => NamespaceId::ROOT,
+            id => NamespaceId::from_slice(id)?,
+        };
+
+        Some(Self::new(EntityId::from_slice(entity)?, namespace))
+    }
 }
 
 tombstone_table! {
     /// Table `entity_tombstone`: revokes the tokens that store an entity ID, and their descendants.
     ///
-    /// - Key: the entity ID. The entity need not exist.
+    /// - Key: [`RevokedEntity`]. The entity need not exist, so the row matches only tokens at or below
+    ///   its namespace.
     /// - Value (encrypted): the time of revocation. The row's `mod_revision` revokes the tokens
     ///   created at or before it.
     /// - Lifetime: until no revoked token remains, and at least the max TTL of a batch token. Like
     ///   token tombstones, all of these are also held in memory.
-    EntityTombstones { id: 95, name: "entity_tombstone", key: EntityId, message: Tombstone }
+    EntityTombstones { id: 95, name: "entity_tombstone", key: RevokedEntity, message: Tombstone }
 }

@@ -8,12 +8,13 @@ use zeroize::Zeroizing;
 
 use super::{
     Context, TokenEntry, TokenError,
-    entry::{ValidAncestry, find_by_hash, is_revoked_by_entity, is_revoked_by_path},
+    entry::{
+        ValidAncestry, find_by_hash, is_revoked_by_entity, is_revoked_by_path, resolve_entity,
+    },
     source_path::is_revoked_in_lower_case,
 };
 use crate::{
     barrier::{BATCH_OVERHEAD_BYTES, TokenHash},
-    identity,
     random::Random,
     state::{
         BatchOwner, TokenRecord, decode_entity, decode_meta, decode_parent, decode_role,
@@ -76,7 +77,7 @@ pub(super) fn open(context: Context<'_>, id: &TokenId) -> Result<Option<TokenEnt
     let entry = TokenEntry {
         hash: barrier.token_hash(id),
         ancestors: record.ancestors.clone(),
-        entity: identity::resolve_token_entity(context, record.entity)?,
+        entity: resolve_entity(context, &record)?,
         record: record.into(),
         created: created_revision,
         parent: None,
@@ -133,9 +134,21 @@ pub(super) fn validate(
     // transaction depend on it.
     if batch.expires <= context.now
         || context.view.has_expired(batch.expires, context.now)
-        || is_revoked_by_path(context, (&batch.path, &hashes), batch.created_revision)?
-        || is_revoked_in_lower_case(context, &batch.path, batch.created_revision)?
-        || is_revoked_by_entity(context, batch.entity, batch.created_revision)
+        || is_revoked_by_path(
+            context,
+            &batch.namespace,
+            (&batch.path, &hashes),
+            batch.created_revision,
+        )?
+        || context.in_namespace(&batch.namespace, |home| {
+            is_revoked_in_lower_case(home, &batch.path, batch.created_revision)
+        })?
+        || is_revoked_by_entity(
+            context,
+            &batch.namespace,
+            batch.entity,
+            batch.created_revision,
+        )
     {
         return Ok(None);
     }
@@ -260,7 +273,21 @@ mod tests {
         let plain = encode(&with_entity, 5).encode_to_vec();
         let expected_hex = format!("{expected_hex}6a10{}", "06".repeat(16));
         assert_eq!(hex::encode(&plain), expected_hex);
-        assert_eq!(decode(&plain), Some((with_entity, 5)));
+        assert_eq!(decode(&plain), Some((with_entity.clone(), 5)));
+
+        let stored = proto::NamespaceRef {
+            ids: vec![7; 16],
+            path: "a/".into(),
+        };
+        let in_tenant = TokenRecord {
+            namespace: Namespace::from_proto(Some(&stored)).unwrap(),
+            ..with_entity
+        };
+        let plain = encode(&in_tenant, 5).encode_to_vec();
+        let expected_hex = format!("{expected_hex}72160a10{}1202612f", "07".repeat(16));
+        assert_eq!(hex::encode(&plain), expected_hex);
+        assert_eq!(decode(&plain), Some((in_tenant, 5)));
+
         assert_eq!(decode(b"\x08\x02"), None);
     }
 }

@@ -1,5 +1,8 @@
 //! Token creation. A child gets no more permissions than its parent unless the caller has `sudo`.
 //! Only a root token can create a root token.
+//!
+//! Creating a token in a descendant namespace requires `sudo`. That token inherits neither policies
+//! nor an entity, because their names and IDs mean something else there.
 
 mod effective;
 mod entity_alias;
@@ -21,7 +24,7 @@ use crate::{
     barrier::TokenHash,
     cluster_version,
     identity::ResolvedEntity,
-    policy, quota,
+    namespace, policy, quota,
     random::Random,
     state::{
         AccessorRecord, Accessors, Due, DueKind, OrphansByCreator, TimeIndex, TokenChildren,
@@ -164,12 +167,16 @@ pub fn create(
             context, &mut txn, role, alias, random,
         )?),
         // A child inherits its parent's entity.
-        None => parent.entity.clone().filter(|_| !no_parent),
+        None => parent
+            .entity
+            .clone()
+            .filter(|_| !no_parent && is_local(permit)),
     };
 
     let record = TokenRecord {
         namespace: context.namespace().clone(),
-        accessor: (kind == TokenType::Service).then(|| Accessor::issue(random)),
+        accessor: (kind == TokenType::Service)
+            .then(|| Accessor::issue(random).in_namespace(context.namespace().id())),
         ancestors: child_ancestors(parent, no_parent)?,
         policies,
         path: source_path(&permit.action.0, role),
@@ -229,12 +236,28 @@ pub fn create_root(
     plan_token(context, id, record, None, Vec::new(), random)
 }
 
+/// Returns whether the token is created in its creator's own namespace.
+fn is_local(permit: &Permit<'_, Create>) -> bool {
+    permit.caller.entry.namespace() == permit.context.namespace()
+}
+
 /// Checks the options that require `sudo` on the path.
 fn check_privileges(
     permit: &Permit<'_, Create>,
     request: &CreateRequest,
 ) -> Result<(), TokenError> {
+    if !is_local(permit) {
+        permit.require_sudo("create a token in a descendant namespace")?;
+    }
     if request.id.is_some() {
+        // All namespaces share one set of IDs, so a tenant could probe or occupy those of others.
+        if !permit.context.namespace().is_root() {
+            return Err(TokenError::argument(
+                "id",
+                "can be specified only in the root namespace",
+            ));
+        }
+
         permit.require_sudo("specify a token ID")?;
     }
     if request.no_parent && permit.action.0 == CreatePath::Child {
@@ -281,15 +304,17 @@ fn allowed_policies(
     request: &CreateRequest,
     role: Option<&TokenRoleRecord>,
 ) -> Result<PolicySet, TokenError> {
-    let caller = &permit.caller;
-    let parent_policies = &caller.entry.record.policies;
+    let parent_policies = if is_local(permit) {
+        permit.caller.policies()
+    } else {
+        &PolicySet::default()
+    };
+
     if let Some(role) = role.filter(|role| role_policies::has_policy_lists(role)) {
         let no_default = request.no_default_policy;
         let policies =
             role_policies::policies(role, &request.policies, parent_policies, no_default)?;
-        if policies.is_root() && !caller.is_root() {
-            return Err(MissingPrivilege::RootOnly.into());
-        }
+        check_root_policy(permit, &policies)?;
         return Ok(policies);
     }
 
@@ -298,9 +323,7 @@ fn allowed_policies(
     } else {
         &request.policies
     };
-    if requested.is_root() && !caller.is_root() {
-        return Err(MissingPrivilege::RootOnly.into());
-    }
+    check_root_policy(permit, requested)?;
     if !permit.has_sudo() && !requested.is_subset(parent_policies) {
         return Err(MissingPrivilege::PoliciesNotSubset.into());
     }
@@ -317,6 +340,20 @@ fn allowed_policies(
         .clone()
         .with_default()
         .map_err(|error| TokenError::argument("policies", error))
+}
+
+fn check_root_policy(permit: &Permit<'_, Create>, policies: &PolicySet) -> Result<(), TokenError> {
+    if policies.is_root() && !permit.context.namespace().is_root() {
+        return Err(TokenError::argument(
+            "policies",
+            "the root policy exists only in the root namespace",
+        ));
+    }
+    if policies.is_root() && !permit.caller.is_root() {
+        return Err(MissingPrivilege::RootOnly.into());
+    }
+
+    Ok(())
 }
 
 fn child_ancestors(parent: &TokenEntry, no_parent: bool) -> Result<Vec<TokenHash>, TokenError> {
@@ -371,6 +408,11 @@ pub(crate) fn plan_token(
     warnings: Vec<String>,
     random: &mut dyn Random,
 ) -> Result<Plan<CreatedToken>, TokenError> {
+    // A deletion revokes only the tokens that are older than it.
+    if !context.in_namespace(&record.namespace, namespace::is_open)? {
+        return Err(TokenPrecondition::NamespaceClosing.into());
+    }
+
     // An auth method can combine several lists, each of which is within the limit.
     if record.policies.len() > POLICIES_MAX {
         return Err(TokenError::argument("policies", PolicySetError::TooMany));
@@ -404,7 +446,7 @@ pub(crate) fn plan_token(
             accessor,
             token: hash,
         };
-        txn.insert_in::<Accessors>(view, &key, &row, random)?;
+        txn.insert_in::<Accessors>(&view.in_namespace(&record.namespace), &key, &row, random)?;
     }
 
     txn.insert::<TokenLeases>(barrier, &lease, &hash, random)?;

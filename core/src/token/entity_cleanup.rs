@@ -8,9 +8,9 @@ use crate::{
     lease,
     random::Random,
     state::{
-        BatchOwner, CleanupQueue, CleanupTask, EntityTombstones, Txn, key_of, range_of, successor,
+        BatchOwner, CleanupQueue, CleanupTask, EntityTombstones, RevokedEntity, Txn, key_of,
+        range_of, successor,
     },
-    types::EntityId,
 };
 
 /// Position of a pass between steps. Cleanup can restart without it at any time.
@@ -52,9 +52,11 @@ pub fn clean_up_entities(
         },
         Position::Leases(after) => {
             let is_revoked = |owner: &BatchOwner| {
-                context
-                    .revocations
-                    .revokes_entity(owner.entity, owner.created_revision)
+                context.revocations.revokes_entity(
+                    &owner.namespace,
+                    owner.entity,
+                    owner.created_revision,
+                )
             };
             let all_paths = NameChain::default();
             let (last, _) = lease::delete_batch_token_leases(
@@ -96,7 +98,9 @@ fn revoke_tokens(
         txn,
         after,
         limit,
-        |row| revocations.revokes_entity(row.value.entity, row.create_revision),
+        |row| {
+            revocations.revokes_entity(&row.value.namespace, row.value.entity, row.create_revision)
+        },
         random,
     )
 }
@@ -105,9 +109,9 @@ fn revoke_tokens(
 /// any more. Responds with the last one checked, or `None` if there was none.
 pub fn delete_old_entity_tombstones(
     context: Context<'_>,
-    after: Option<&EntityId>,
+    after: Option<&RevokedEntity>,
     limit: usize,
-) -> Result<Plan<Option<EntityId>>, TokenError> {
+) -> Result<Plan<Option<RevokedEntity>>, TokenError> {
     let view = context.view;
     let (mut start, end) = range_of::<EntityTombstones>(&[]);
     if let Some(after) = after {

@@ -2,24 +2,29 @@
 //! store: its own, and those of the entities that were merged into it or whose aliases all moved to
 //! it. The tombstones are separate from the entity, so a later merge, move, deletion or enabling
 //! changes nothing. Later tokens are valid.
+//!
+//! A tombstone matches only tokens at or below its namespace, because any ID is accepted.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    Context, Permit, RelatedEntities, RevokeEntity, TokenError, TokenInfo, entry::find_by_hash,
-    hash_scan::Stopwatch, list::valid_entries, orphans,
+    Context, Permit, RelatedEntities, RevokeEntity, TokenError, TokenInfo,
+    entry::find_by_hash,
+    hash_scan::Stopwatch,
+    orphans,
+    scan::{ScanCursor, valid_entries},
 };
 use crate::{
-    barrier::TokenHash,
     cluster_version::{self, ClusterVersion},
     identity::{self, EntityLookup, GroupLookup},
     mount::token_mount,
+    namespace,
     random::Random,
     state::{
-        CleanupQueue, CleanupTask, EntityRecord, EntityTombstones, MountRecord, RunVersions, Txn,
-        Urgency,
+        CleanupQueue, CleanupTask, EntityRecord, EntityTombstones, MountRecord, RevokedEntity,
+        RunVersions, Txn, Urgency,
     },
-    types::{AliasId, EntityId, GroupId},
+    types::{AliasId, EntityId, GroupId, Namespace},
 };
 
 const FIELD: &str = "entity";
@@ -32,6 +37,10 @@ const ALWAYS_REMAINING: [&str; 2] = [
      parent through revoke-orphan",
 ];
 
+/// What remains if the entity's namespace has children.
+const REMAINING_IN_DESCENDANTS: &str = "entities of the same name or alias in descendant namespaces are \
+    separate, and keep their tokens: revoke each in its own namespace";
+
 /// What the records of earlier releases do not show.
 const REMAINING_AFTER_UPGRADE: [&str; 3] = [
     "an entity that lost one of this entity's logins before cluster version 8 cannot be known, and \
@@ -43,6 +52,8 @@ const REMAINING_AFTER_UPGRADE: [&str; 3] = [
 /// The revocation of one entity's tokens, with what outlives it.
 pub struct EntityRevocation<'a> {
     context: Context<'a>,
+    /// The entity's namespace, or the request's if it does not exist.
+    home: Namespace,
     /// The entity's ID, followed by the IDs that were merged into it, and by `related.revoked`.
     pub ids: Vec<EntityId>,
     /// The other entities that have or had one of its logins.
@@ -65,12 +76,13 @@ pub struct EntityPreview {
     /// The tokens. A page can be empty even if it is not the last.
     pub tokens: Vec<TokenInfo>,
     /// Cursor for the next page, or `None` on the last page.
-    pub next: Option<TokenHash>,
+    pub next: Option<ScanCursor>,
 }
 
 impl<'a> EntityRevocation<'a> {
     /// Finds the entity with this ID, name or alias, in that order. Any other ID is taken for that
-    /// of a deleted entity, unless an alias or a group has it.
+    /// of a deleted entity, unless an alias or a group has it. Only an ID can name the entity of a
+    /// descendant namespace.
     ///
     /// # Errors
     /// No entity matches, the alias belongs to several, or the cluster version is too low.
@@ -84,21 +96,31 @@ impl<'a> EntityRevocation<'a> {
         identity::check_name(FIELD, entity)?;
 
         // The entity must not be able to delay its revocation, by logging in or creating orphans.
-        let untracked_view = context.view.fork();
+        let view = context.view.fork();
         let untracked = Context {
-            view: &untracked_view,
+            view: &view,
             ..context
         };
 
+        let home = find_home(untracked, entity)?;
+        untracked.in_namespace(&home, |untracked| {
+            Self::describe(context, untracked, entity)
+        })
+    }
+
+    /// Reads the entity through `untracked`, which is in its namespace.
+    fn describe(
+        context: Context<'a>,
+        untracked: Context<'_>,
+        entity: &str,
+    ) -> Result<Self, TokenError> {
+        let home = untracked.namespace();
         let methods = auth_methods(untracked)?;
         let mut namesakes = with_alias(untracked, &methods, entity)?;
         let record = find(untracked, entity, &namesakes)?;
         let mut ids = match (&record, EntityId::parse(entity)) {
             (Some(record), _) => [&[record.id], &record.merged_ids[..]].concat(),
-            (None, Some(id)) => {
-                reject_other_id(untracked, entity)?;
-                vec![id]
-            }
+            (None, Some(id)) => vec![id],
             (None, None) => {
                 return Err(TokenError::argument(
                     FIELD,
@@ -113,7 +135,7 @@ impl<'a> EntityRevocation<'a> {
         };
         ids.extend(&related.revoked);
 
-        let revocations = context.revocations.with_entities(&ids);
+        let revocations = context.revocations.with_entities(home, &ids);
         let revoked = Context {
             revocations: &revocations,
             ..untracked
@@ -129,13 +151,15 @@ impl<'a> EntityRevocation<'a> {
                 other.name
             )
         }));
+        remaining.extend(describe_namespaces(untracked, context.namespace())?);
         remaining.extend(ALWAYS_REMAINING.map(str::to_owned));
-        if may_predate_version_8(untracked)? {
+        if home.is_root() && may_predate_version_8(untracked)? {
             remaining.extend(REMAINING_AFTER_UPGRADE.map(str::to_owned));
         }
 
         Ok(Self {
             context,
+            home: home.clone(),
             ids,
             related,
             name: record.as_ref().map(|record| record.name.clone()),
@@ -154,7 +178,7 @@ impl<'a> EntityRevocation<'a> {
         for id in &self.ids {
             txn.insert::<EntityTombstones>(
                 self.context.view.barrier(),
-                id,
+                &RevokedEntity::new(*id, self.home.id()),
                 &self.context.now,
                 random,
             )?;
@@ -167,7 +191,7 @@ impl<'a> EntityRevocation<'a> {
     /// Returns the next stored tokens that [`Self::revoke`] would end.
     pub fn preview(
         &self,
-        after: Option<&TokenHash>,
+        after: Option<&ScanCursor>,
         stopwatch: Stopwatch<'_>,
     ) -> Result<EntityPreview, TokenError> {
         let untracked_view = self.context.view.fork();
@@ -175,7 +199,7 @@ impl<'a> EntityRevocation<'a> {
             view: &untracked_view,
             ..self.context
         };
-        let revocations = untracked.revocations.with_entities(&self.ids);
+        let revocations = untracked.revocations.with_entities(&self.home, &self.ids);
         let revoked = Context {
             revocations: &revocations,
             ..untracked
@@ -185,12 +209,63 @@ impl<'a> EntityRevocation<'a> {
         let mut tokens = Vec::new();
         for entry in entries {
             if find_by_hash(revoked, &entry.hash)?.is_none() {
-                tokens.push(TokenInfo::new(&entry, None, untracked.now));
+                tokens.push(TokenInfo::seen_from(untracked, &entry, None));
             }
         }
 
         Ok(EntityPreview { tokens, next })
     }
+}
+
+/// Returns the descendant namespace that has the entity with the ID `text`, or else the context's.
+/// Rejects the ID of an alias or a group in any of them.
+fn find_home(context: Context<'_>, text: &str) -> Result<Namespace, TokenError> {
+    let id = EntityId::parse(text);
+    if id.is_none()
+        || find(
+            context,
+            text,
+            &with_alias(context, &auth_methods(context)?, text)?,
+        )?
+        .is_some()
+    {
+        return Ok(context.namespace().clone());
+    }
+
+    reject_other_id(context, text)?;
+
+    for descendant in namespace::descendants(context.view)? {
+        let found = context.in_namespace(&descendant, |context| {
+            identity::resolve_token_entity(context, id)
+        })?;
+        if found.is_some() {
+            return Ok(descendant);
+        }
+
+        context.in_namespace(&descendant, |context| reject_other_id(context, text))?;
+    }
+
+    Ok(context.namespace().clone())
+}
+
+/// Describes how the revocation of an entity in `home` relates to other namespaces.
+fn describe_namespaces(
+    home: Context<'_>,
+    requested: &Namespace,
+) -> Result<Vec<String>, TokenError> {
+    let mut notes = Vec::new();
+
+    if home.namespace() != requested {
+        let path = home.namespace().path();
+        notes.push(format!(
+            "the entity belongs to the namespace {path}, and these notes refer to paths there"
+        ));
+    }
+    if namespace::has_children(home.view)? {
+        notes.push(REMAINING_IN_DESCENDANTS.to_owned());
+    }
+
+    Ok(notes)
 }
 
 /// Returns whether the cluster may have run a release before 0.6.0.

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{Context, TokenError, batch};
+use super::{Context, TokenError, batch, revocations::entity_tombstone_keys};
 use crate::{
     barrier::{NameChain, TokenHash},
     cache::DecodedToken,
@@ -13,7 +13,7 @@ use crate::{
         EntityTombstones, ReadError, Row, TokenPathTombstones, TokenRecord, Tokens, Tombstones,
         ViewId,
     },
-    types::{Accessor, EntityId, PolicyName, PolicySet, TokenId, UnixMillis},
+    types::{Accessor, EntityId, Namespace, PolicyName, PolicySet, TokenId, UnixMillis},
 };
 
 /// The source path (the path recorded as having issued a token) of root tokens from init and
@@ -65,6 +65,11 @@ impl TokenEntry {
     /// Returns the token's record.
     pub fn record(&self) -> &TokenRecord {
         &self.record
+    }
+
+    /// Returns the token's own namespace.
+    pub fn namespace(&self) -> &Namespace {
+        &self.record.namespace
     }
 
     /// Returns the revision that created the token's record.
@@ -132,24 +137,34 @@ impl TokenEntry {
         self.entity.as_ref().map(template_identity)
     }
 
-    /// Returns the ACL compiled from the policies of the token, its entity and its groups.
+    /// Returns the ACL compiled from the policies of the token, its entity and its groups, in the
+    /// token's namespace. Its queries take paths of the context's namespace.
     ///
     /// # Errors
     /// Fails if the state cannot be read or a stored policy cannot be parsed.
     pub fn acl(&self, context: Context<'_>) -> Result<Acl, ReadError> {
-        let policies = &self.record.policies;
-        let entity = self.entity.as_ref();
-        context
-            .cache
-            .acls
-            .acl_for(context.view, policies, entity, context.now)
+        let Some(relative_path) = self.namespace().relative_path(context.namespace()) else {
+            return Ok(Acl::deny_all());
+        };
+
+        let acl = context.in_namespace(self.namespace(), |home| {
+            home.cache.acls.acl_for(
+                home.view,
+                &self.record.policies,
+                self.entity.as_ref(),
+                home.now,
+            )
+        })?;
+        Ok(acl.for_descendant(relative_path))
     }
 
-    /// Returns whether the token may make requests: its entity, if it has one, must exist and be
-    /// enabled.
-    fn is_usable(&self) -> bool {
+    /// Returns whether the token may make requests in `namespace`, which must be its own or a
+    /// descendant. Its entity, if it has one, must exist and be enabled.
+    fn is_usable_in(&self, namespace: &Namespace) -> bool {
         let entity = self.entity.as_ref();
-        self.record.entity.is_none() || entity.is_some_and(|entity| !entity.record().disabled)
+        self.namespace().contains(namespace)
+            && (self.record.entity.is_none()
+                || entity.is_some_and(|entity| !entity.record().disabled))
     }
 
     /// Converts the entry into a row, to modify and write back.
@@ -190,7 +205,7 @@ impl TokenHandle {
             Some(entry) => revalidate(context, entry)?,
         };
         let allows_address = |entry: &TokenEntry| entry.record.bound_cidrs.allows(context.remote);
-        Ok(found.filter(|entry| entry.is_usable() && allows_address(entry)))
+        Ok(found.filter(|entry| entry.is_usable_in(context.namespace()) && allows_address(entry)))
     }
 }
 
@@ -223,7 +238,8 @@ impl CallerToken {
     /// already done with the same view and time, since the rows that it depends on are then in the
     /// view's read set.
     pub(super) fn validate_in(&self, context: Context<'_>) -> Result<Self, TokenError> {
-        if self.is_current_in(context) {
+        // A view keeps its identity in another namespace.
+        if self.is_current_in(context) && self.entry.namespace().contains(context.namespace()) {
             return Ok(self.clone());
         }
         let entry = revalidate(context, &self.entry)?.ok_or(TokenError::InvalidToken)?;
@@ -268,10 +284,11 @@ impl CallerToken {
 }
 
 /// Authenticates a token ID. Unknown, expired and revoked tokens, tokens of a disabled entity, and
-/// tokens used outside their bound CIDRs all produce the same error.
+/// tokens used outside their bound CIDRs or their namespace's subtree all produce the same error.
 pub fn identify(context: Context<'_>, id: &TokenId) -> Result<CallerToken, TokenError> {
     let entry = find(context, id)?.ok_or(TokenError::InvalidToken)?;
-    if !entry.is_usable() || !entry.record.bound_cidrs.allows(context.remote) {
+    if !entry.is_usable_in(context.namespace()) || !entry.record.bound_cidrs.allows(context.remote)
+    {
         return Err(TokenError::InvalidToken);
     }
     Ok(CallerToken {
@@ -283,12 +300,21 @@ pub fn identify(context: Context<'_>, id: &TokenId) -> Result<CallerToken, Token
     })
 }
 
-/// Returns the token's topmost non-root ancestor, or the token itself. Per-client limits are
-/// counted against it, so that a client gains no capacity by creating child tokens.
+/// Returns the namespace of a valid token, whatever the context's is. This does not authenticate it.
+pub fn namespace_of(context: Context<'_>, id: &TokenId) -> Result<Option<Namespace>, TokenError> {
+    Ok(find(context, id)?.map(|entry| entry.namespace().clone()))
+}
+
+/// Returns the token's topmost non-root ancestor in its own namespace, or the token itself. Per-client
+/// limits are counted against it, so that a client gains no capacity by creating child tokens, and
+/// tenants share none through the operator who created their tokens.
 pub fn top_ancestor(context: Context<'_>, entry: &TokenEntry) -> Result<TokenHash, TokenError> {
     for hash in &entry.ancestors {
         let ancestor = find_by_hash(context, hash)?;
-        if let Some(ancestor) = ancestor.filter(|ancestor| !ancestor.record.policies.is_root()) {
+        if let Some(ancestor) = ancestor
+            && !ancestor.record.policies.is_root()
+            && ancestor.namespace() == entry.namespace()
+        {
             // A batch token records only its parent, which records the remaining ancestors.
             return top_ancestor(context, &ancestor);
         }
@@ -296,7 +322,7 @@ pub fn top_ancestor(context: Context<'_>, entry: &TokenEntry) -> Result<TokenHas
     Ok(entry.hash)
 }
 
-/// Returns the service or batch token with this ID, if it is valid.
+/// Returns the service or batch token with this ID, if it is valid. It can be of any namespace.
 pub(crate) fn find(context: Context<'_>, id: &TokenId) -> Result<Option<TokenEntry>, TokenError> {
     if id.is_batch() {
         return batch::open(context, id);
@@ -313,7 +339,7 @@ pub(super) fn revalidate(
         match batch::validate(context, &batch::to_owner(entry))? {
             None => None,
             Some(ancestry) => Some(TokenEntry {
-                entity: identity::resolve_token_entity(context, entry.record.entity)?,
+                entity: resolve_entity(context, &entry.record)?,
                 ancestors_expire: ancestry.expires,
                 ..entry.clone()
             }),
@@ -321,7 +347,7 @@ pub(super) fn revalidate(
     } else {
         find_by_hash(context, &entry.hash)?
     };
-    Ok(found.filter(TokenEntry::is_usable))
+    Ok(found.filter(|entry| entry.is_usable_in(context.namespace())))
 }
 
 /// Returns the stored token with this hash, if it is valid. Everything that the result depends on
@@ -349,8 +375,8 @@ pub(crate) fn find_by_hash(
         .effective_ancestors(&record.ancestors, created)
         .to_vec();
     if context.revocations.revokes_token(hash, &ancestors, created)
-        || is_revoked_by_path(context, (&record.path, &path), created)?
-        || is_revoked_by_entity(context, record.entity, created)
+        || is_revoked_by_path(context, &record.namespace, (&record.path, &path), created)?
+        || is_revoked_by_entity(context, &record.namespace, record.entity, created)
         || has_expired(context, &record)
     {
         return Ok(None);
@@ -362,13 +388,23 @@ pub(crate) fn find_by_hash(
 
     Ok(Some(TokenEntry {
         hash: *hash,
-        entity: identity::resolve_token_entity(context, record.entity)?,
+        entity: resolve_entity(context, &record)?,
         record,
         created,
         ancestors,
         parent: ancestry.parent,
         ancestors_expire: ancestry.expires,
     }))
+}
+
+/// Reads a token's entity in the token's namespace.
+pub(super) fn resolve_entity(
+    context: Context<'_>,
+    record: &TokenRecord,
+) -> Result<Option<ResolvedEntity>, ReadError> {
+    context.in_namespace(&record.namespace, |home| {
+        identity::resolve_token_entity(home, record.entity)
+    })
 }
 
 fn has_expired(context: Context<'_>, record: &TokenRecord) -> bool {
@@ -396,8 +432,13 @@ fn validate_ancestors(
         // An ancestor newer than its descendant is a different token that reuses the same custom
         // ID.
         let is_valid = ancestor_created < created
-            && !is_revoked_by_path(context, (&record.path, &path), ancestor_created)?
-            && !is_revoked_by_entity(context, record.entity, ancestor_created)
+            && !is_revoked_by_path(
+                context,
+                &record.namespace,
+                (&record.path, &path),
+                ancestor_created,
+            )?
+            && !is_revoked_by_entity(context, &record.namespace, record.entity, ancestor_created)
             && !has_expired(context, &record);
         if !is_valid {
             return Ok(None);
@@ -410,20 +451,26 @@ fn validate_ancestors(
     Ok(Some(ValidAncestry { parent, expires }))
 }
 
+/// Returns whether no path tombstone applies to a source path. Root tokens from init and generate-root
+/// are exempt, so that operators keep access after revoking everyone else.
+pub(super) fn is_exempt_path(namespace: &Namespace, path: &str) -> bool {
+    namespace.is_root() && path == ROOT_PATH
+}
+
 /// Returns whether a path tombstone (the record of a revocation by path) revokes a token issued at
-/// `path` at revision `created`. The tombstone keys enter the read set. Root tokens from init and
-/// generate-root are exempt, so that operators keep access after revoking everyone else.
+/// `path` at revision `created`. The tombstone keys enter the read set.
 pub(super) fn is_revoked_by_path(
     context: Context<'_>,
+    namespace: &Namespace,
     (path, hashes): (&str, &NameChain),
     created: u64,
 ) -> Result<bool, ReadError> {
-    if path == ROOT_PATH {
+    if is_exempt_path(namespace, path) {
         return Ok(false);
     }
     let view = context.view;
     // A token newer than the latest path revocation needs no lookups.
-    let may_be_revoked = context.revocations.may_revoke_by_path(created);
+    let may_be_revoked = context.revocations.may_revoke_by_path(namespace, created);
     for chain in hashes.prefixes() {
         // Depend only on these rows, so that revocations of other paths cause no conflict.
         view.depend_on::<TokenPathTombstones>(&chain);
@@ -438,14 +485,17 @@ pub(super) fn is_revoked_by_path(
 }
 
 /// Returns whether an entity tombstone revokes a token that stores `entity`, and was created at
-/// revision `created`. The tombstone's key enters the read set.
+/// revision `created`. The tombstone keys enter the read set.
 pub(super) fn is_revoked_by_entity(
     context: Context<'_>,
+    namespace: &Namespace,
     entity: Option<EntityId>,
     created: u64,
 ) -> bool {
-    if let Some(entity) = &entity {
-        context.view.depend_on::<EntityTombstones>(entity);
+    for key in entity_tombstone_keys(namespace, entity) {
+        context.view.depend_on::<EntityTombstones>(&key);
     }
-    context.revocations.revokes_entity(entity, created)
+    context
+        .revocations
+        .revokes_entity(namespace, entity, created)
 }

@@ -80,6 +80,9 @@ pub enum MissingPrivilege {
     /// No token can be created for a disabled entity.
     #[error("permission denied: the entity with this entity_alias is disabled")]
     EntityDisabled,
+    /// The target token is outside the subtree of the request's namespace.
+    #[error("permission denied: the token does not belong to this namespace or a descendant")]
+    OtherNamespace,
 }
 
 /// A condition that prevents a token operation.
@@ -122,11 +125,14 @@ pub enum TokenPrecondition {
     #[error("policies have changed, not renewing: log in again")]
     PoliciesChanged,
     /// The limit on the number of roles has been reached.
-    #[error("a cluster cannot have more than {TOKEN_ROLES_MAX} token roles")]
+    #[error("a namespace cannot have more than {TOKEN_ROLES_MAX} token roles")]
     TooManyRoles,
     /// This request is the token's last use.
     #[error("the token is on its last use")]
     LastUse,
+    /// The namespace is being deleted, or has been.
+    #[error("cannot create a token: the namespace is being deleted")]
+    NamespaceClosing,
 }
 
 /// Error categories, which the API adapters map to status codes.
@@ -185,7 +191,9 @@ impl TokenError {
             Self::NotGranted(denial) if denial.reason == DenyReason::Sudo => "SUDO_REQUIRED",
             Self::NotGranted(_)
             | Self::PermissionDenied(
-                MissingPrivilege::NoPolicyRead | MissingPrivilege::EntityDisabled,
+                MissingPrivilege::NoPolicyRead
+                | MissingPrivilege::EntityDisabled
+                | MissingPrivilege::OtherNamespace,
             ) => "PERMISSION_DENIED",
             Self::PermissionDenied(MissingPrivilege::NoSudo(_)) => "SUDO_REQUIRED",
             Self::PermissionDenied(MissingPrivilege::RootOnly) => "ROOT_REQUIRED",
@@ -206,6 +214,7 @@ impl TokenError {
                 TokenPrecondition::NoRole => "NO_SUCH_ROLE",
                 TokenPrecondition::TooManyRoles => "TOO_MANY_ROLES",
                 TokenPrecondition::LastUse => "LAST_USE",
+                TokenPrecondition::NamespaceClosing => "NAMESPACE_CLOSING",
             },
             Self::VersionTooLow(_) => VersionTooLow::REASON,
             Self::QuotaExceeded(_) => "QUOTA_EXCEEDED",

@@ -1,21 +1,19 @@
-//! Lists tokens in bounded pages. Batch tokens are not stored, so they are not listed. Read-only.
+//! Lists one namespace's tokens in bounded pages. Batch tokens are not stored, so they are not listed.
+//! Read-only.
 
 use super::{
-    Context, ListTokens, Permit, TokenEntry, TokenError, TokenInfo,
+    ListTokens, Permit, TokenError, TokenInfo,
     entry::find_by_hash,
     hash_scan::{HashScan, Stopwatch},
 };
 use crate::{
-    barrier::{AccessorHash, TokenHash},
-    state::{Accessors, Tokens},
+    barrier::AccessorHash,
+    state::Accessors,
     types::{
         PolicyName, RoleName, UnixMillis,
         limits::{PAGE_ROWS_MAX, TOKENS_SCANNED_MAX},
     },
 };
-
-/// A page ends once its stored tokens have this size.
-const PAGE_BYTES_MAX: usize = 16 << 20;
 
 /// Criteria for listing tokens. A token must match all fields that are set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -96,59 +94,4 @@ pub fn list(
 
     let next = scan.cursor().and_then(AccessorHash::from_slice);
     Ok(TokenPage { tokens, next })
-}
-
-/// Returns the next tokens after `after` that can make requests, now or once their entity is
-/// enabled, and the cursor of the next page. A token of a merged entity has the ID of the target.
-pub fn scan(
-    permit: &Permit<'_, ListTokens>,
-    after: Option<&TokenHash>,
-    stopwatch: Stopwatch<'_>,
-) -> Result<(Vec<TokenInfo>, Option<TokenHash>), TokenError> {
-    let (entries, next) = valid_entries(permit.context, after, stopwatch)?;
-
-    let tokens = entries
-        .iter()
-        .filter(|entry| entry.record.entity.is_none() || entry.entity.is_some())
-        .map(|entry| TokenInfo {
-            entity: entry.entity.as_ref().map(|entity| entity.record().id),
-            ..TokenInfo::new(entry, None, permit.context.now)
-        });
-    Ok((tokens.collect(), next))
-}
-
-/// Returns the valid tokens among the next rows after `after`, and the cursor of the next page.
-pub(super) fn valid_entries(
-    context: Context<'_>,
-    after: Option<&TokenHash>,
-    stopwatch: Stopwatch<'_>,
-) -> Result<(Vec<TokenEntry>, Option<TokenHash>), TokenError> {
-    let mut scan = HashScan::new(after.map(TokenHash::as_bytes), stopwatch);
-
-    let mut entries = Vec::new();
-    let (mut scanned, mut bytes) = (0, 0);
-    while scan.can_read() && scanned < TOKENS_SCANNED_MAX && bytes < PAGE_BYTES_MAX {
-        let capacity = TOKENS_SCANNED_MAX - scanned;
-        let rows = scan.read::<Tokens, _>(context.view, |range| {
-            context.view.peek_sizes::<Tokens>(range, capacity)
-        })?;
-
-        // Large rows shorten a read, so only an empty one has reached the end of its range.
-        if rows.is_empty() {
-            scan.advance(None);
-        }
-
-        for (hash, size) in rows {
-            entries.extend(find_by_hash(context, &hash)?);
-            scan.advance(Some(hash.as_bytes()));
-
-            scanned += 1;
-            bytes += size;
-            if bytes >= PAGE_BYTES_MAX {
-                break;
-            }
-        }
-    }
-
-    Ok((entries, scan.cursor().and_then(TokenHash::from_slice)))
 }

@@ -8,8 +8,8 @@ use super::{
     TokenType, TtlConfig,
     create::{check_assignable, initial_ttl, plan_token, resolve_token_type},
     entry::{is_revoked_by_entity, is_revoked_by_path},
-    lookup::resolve,
     source_path,
+    target::resolve,
     ttl::min_ttl,
 };
 use crate::{
@@ -132,11 +132,13 @@ impl<'a> AdmittedLogin<'a> {
         let source = source_path::for_login(context, self.path, self.alias)?;
         let hashes = context.view.name_chain(source.split('/'));
 
-        Ok(
-            is_revoked_by_entity(context, Some(self.entity_id()), revision)
-                || is_revoked_by_path(context, (&source, &hashes), revision)?
-                || source_path::is_revoked_in_lower_case(context, &source, revision)?,
-        )
+        Ok(is_revoked_by_entity(
+            context,
+            context.namespace(),
+            Some(self.entity_id()),
+            revision,
+        ) || is_revoked_by_path(context, context.namespace(), (&source, &hashes), revision)?
+            || source_path::is_revoked_in_lower_case(context, &source, revision)?)
     }
 
     /// Returns the ID of the user's entity.
@@ -192,7 +194,8 @@ impl<'a> AdmittedLogin<'a> {
 
         let record = TokenRecord {
             namespace: context.namespace().clone(),
-            accessor: is_service.then(|| Accessor::issue(random)),
+            accessor: is_service
+                .then(|| Accessor::issue(random).in_namespace(context.namespace().id())),
             ancestors: Vec::new(),
             policies,
             path: source_path::for_login(context, path, alias)?,

@@ -2,14 +2,11 @@
 
 use super::{
     CallerToken, Context, Lookup, Permit, TokenEntry, TokenError, TokenTarget, TokenType,
-    entry::{find, find_by_hash},
+    target::resolve,
 };
-use crate::{
-    state::Accessors,
-    types::{
-        Accessor, Cidrs, DisplayName, EntityId, Expiry, Meta, PolicySet, RoleName, TokenId, Ttl,
-        UnixMillis,
-    },
+use crate::types::{
+    Accessor, Cidrs, DisplayName, EntityId, Expiry, Meta, Namespace, PolicySet, RoleName, TokenId,
+    Ttl, UnixMillis,
 };
 
 /// The details of a token, as returned to callers.
@@ -19,6 +16,8 @@ pub struct TokenInfo {
     pub id: Option<TokenId>,
     /// The token's accessor. A batch token has none.
     pub accessor: Option<Accessor>,
+    /// The token's namespace.
+    pub namespace: Namespace,
     /// The token's type.
     pub kind: TokenType,
     /// When the token was created, which is also its issue time.
@@ -40,7 +39,7 @@ pub struct TokenInfo {
     pub num_uses: i64,
     /// Whether the token depends on no other token.
     pub orphan: bool,
-    /// Accessor of the token's parent, if it was looked up.
+    /// Accessor of the token's parent, if it was looked up and is not above the request's namespace.
     pub parent: Option<Accessor>,
     /// The source path: the request path that issued the token.
     pub path: String,
@@ -63,13 +62,15 @@ pub struct TokenInfo {
 }
 
 impl TokenInfo {
+    /// Returns the details as the token's own namespace may see them.
     pub(super) fn new(entry: &TokenEntry, id: Option<TokenId>, now: UnixMillis) -> Self {
         let record = entry.record().clone();
         Self {
             id,
             kind: entry.kind(),
             orphan: entry.is_orphan(),
-            parent: entry.parent.clone(),
+            parent: visible_parent(entry, entry.namespace()),
+            namespace: record.namespace,
             accessor: record.accessor,
             creation_time: record.created,
             creation_ttl: record.creation_ttl,
@@ -91,6 +92,14 @@ impl TokenInfo {
         }
     }
 
+    /// Returns the details of a token at or below the context's namespace, as that one may see them.
+    pub(super) fn seen_from(context: Context<'_>, entry: &TokenEntry, id: Option<TokenId>) -> Self {
+        Self {
+            parent: visible_parent(entry, context.namespace()),
+            ..Self::new(entry, id, context.now)
+        }
+    }
+
     /// Returns the details of the caller's own token.
     pub fn for_caller(caller: &CallerToken, now: UnixMillis) -> Self {
         let info = Self::new(&caller.entry, Some(TokenId::clone(&caller.id)), now);
@@ -105,6 +114,16 @@ impl TokenInfo {
     }
 }
 
+/// Returns the accessor of a token's parent, unless the parent belongs to an ancestor of `viewer`.
+fn visible_parent(entry: &TokenEntry, viewer: &Namespace) -> Option<Accessor> {
+    let parent = entry.parent.as_ref()?;
+    let mut visible = entry.namespace().ids_from_root().skip(viewer.depth());
+
+    visible
+        .any(|id| id == parent.namespace())
+        .then(|| parent.clone())
+}
+
 /// Looks up one token.
 pub fn lookup(permit: &Permit<'_, Lookup>) -> Result<TokenInfo, TokenError> {
     let context = permit.context;
@@ -117,53 +136,5 @@ pub fn lookup(permit: &Permit<'_, Lookup>) -> Result<TokenInfo, TokenError> {
         let info = TokenInfo::for_caller(&permit.caller, context.now);
         return Ok(TokenInfo { id, ..info });
     }
-    Ok(TokenInfo::new(&entry, id, context.now))
-}
-
-/// Returns the valid token that a request targets.
-///
-/// # Errors
-/// Fails if there is no such token or the state cannot be read.
-pub(crate) fn lookup_target<A>(
-    permit: &Permit<'_, A>,
-    target: &TokenTarget,
-) -> Result<TokenEntry, TokenError> {
-    let found = resolve(permit.context, &permit.caller, target)?;
-    Ok(found.ok_or(TokenError::NotFound)?.0)
-}
-
-/// Returns the valid token that a request targets, and its ID if the caller knows it.
-pub(super) fn resolve(
-    context: Context<'_>,
-    caller: &CallerToken,
-    target: &TokenTarget,
-) -> Result<Option<(TokenEntry, Option<TokenId>)>, TokenError> {
-    let barrier = context.view.barrier();
-    let (hash, id) = match target {
-        TokenTarget::Caller => (caller.entry.hash, Some(TokenId::clone(&caller.id))),
-        TokenTarget::Id(id) if id.is_batch() => {
-            let found = find(context, id)?;
-            return Ok(found.map(|entry| (entry, Some(id.clone()))));
-        }
-        TokenTarget::Id(id) => (barrier.token_hash(id), Some(id.clone())),
-        TokenTarget::Accessor(accessor) => {
-            // If the caller has just spent a use, its entry is newer than the stored row.
-            if caller.use_counted && caller.entry.record.accessor.as_ref() == Some(accessor) {
-                return Ok(Some((TokenEntry::clone(&caller.entry), None)));
-            }
-            match context
-                .view
-                .get::<Accessors>(&barrier.accessor_hash(accessor))?
-            {
-                Some(row) => (row.value.token, None),
-                None => return Ok(None),
-            }
-        }
-    };
-
-    if hash == caller.entry.hash && (caller.is_current_in(context) || caller.entry.is_batch()) {
-        return Ok(Some((TokenEntry::clone(&caller.entry), id)));
-    }
-
-    Ok(find_by_hash(context, &hash)?.map(|entry| (entry, id)))
+    Ok(TokenInfo::seen_from(context, &entry, id))
 }

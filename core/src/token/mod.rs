@@ -34,11 +34,13 @@ mod revocations;
 mod revoke;
 mod role;
 mod role_policies;
+mod scan;
 mod self_init;
 mod source_path;
 mod spend;
 mod stored_spellings;
 mod table_walk;
+mod target;
 mod tidy;
 mod token_lease;
 mod tree;
@@ -60,16 +62,15 @@ pub use create::{CreateRequest, CreatedToken, create, create_root};
 pub use denial::Denial;
 pub use entity_cleanup::{EntityCursor, clean_up_entities, delete_old_entity_tombstones};
 pub use entity_revocation::{EntityPreview, EntityRevocation};
-pub use entry::{CallerToken, TokenEntry, TokenType, identify, top_ancestor};
+pub use entry::{CallerToken, TokenEntry, TokenType, identify, namespace_of, top_ancestor};
 pub(crate) use entry::{TokenHandle, find, find_by_hash};
 pub use error::{ErrorKind, MissingPrivilege, TokenError, TokenPrecondition};
 pub use expire::{ExpiredCounts, due, expire, trim_time_index};
 pub use hash_scan::Stopwatch;
-pub use list::{TokenFilter, TokenPage, list, scan};
+pub use list::{TokenFilter, TokenPage, list};
 #[cfg(test)]
 pub(crate) use login::login;
 pub use login::{AdmittedLogin, TokenParams, login_to_renew};
-pub(crate) use lookup::lookup_target;
 pub use lookup::{TokenInfo, lookup};
 pub use path_cleanup::{PathCursor, PathProgress, clean_up_path};
 pub use path_revocation::queue_old_path_tombstones;
@@ -82,12 +83,14 @@ pub use role::{
     ManageRoles, RoleChange, RoleNames, delete_role, list_roles, read_role, role_exists, write_role,
 };
 pub use role_policies::matches_glob;
+pub use scan::{ScanCursor, scan};
 pub use self_init::{has_self_init_root, self_init_root};
 pub(crate) use source_path::{
     normalize_source_path, source_path_spellings, username_with_spellings,
 };
 pub use spend::spend_use;
 pub(crate) use stored_spellings::{CapitalizedNames, cached_token_spellings, token_spellings};
+pub(crate) use target::lookup_target;
 pub use tidy::{TidyAction, pending_cleanup_count};
 pub(crate) use token_lease::{key_of_token_lease, lease_id_of, revoke_entry as revoke_token_entry};
 pub use tree::{TokenTreePage, TreePosition, tree};

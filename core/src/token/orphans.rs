@@ -55,8 +55,16 @@ pub(super) fn created_by(
 
     let mut orphans = Vec::new();
     for hash in hashes.iter().take(PAGE_ROWS_MAX) {
-        let entry = find_by_hash(context, hash)?;
-        orphans.extend(entry.map(|entry| TokenInfo::new(&entry, None, context.now)));
+        let Some(entry) = find_by_hash(context, hash)? else {
+            continue;
+        };
+
+        // A token creates others only at or below its own namespace, so this creator is foreign.
+        if !context.namespace().contains(entry.namespace()) {
+            return Ok((Vec::new(), false));
+        }
+
+        orphans.push(TokenInfo::new(&entry, None, context.now));
     }
 
     Ok((orphans, hashes.len() > PAGE_ROWS_MAX))

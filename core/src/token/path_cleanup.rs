@@ -7,8 +7,11 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Context, Plan, TokenError, entry::ROOT_PATH, path_revocation::retained_until,
-    revoke::revoke_covered, table_walk,
+    Context, Plan, TokenError,
+    entry::is_exempt_path,
+    path_revocation::{delete_tombstone, retained_until},
+    revoke::revoke_covered,
+    table_walk,
 };
 use crate::{
     barrier::{NameChain, TokenHash},
@@ -131,7 +134,7 @@ pub fn clean_up_path(
         (None, false) => {
             txn.delete::<CleanupQueue>(&CleanupTask::Path(path.clone()));
             if retained_until(row.value) <= context.now {
-                txn.delete::<TokenPathTombstones>(path);
+                delete_tombstone(context, &mut txn, path)?;
             }
             PathProgress::Done
         }
@@ -242,6 +245,7 @@ impl CleanupStep<'_> {
 
     /// Returns whether the tombstone revokes a token that was issued under its path.
     fn is_revocable(&self, token: &Row<Tokens>) -> bool {
-        token.value.path != ROOT_PATH && token.create_revision <= self.tombstone_revision
+        !is_exempt_path(&token.value.namespace, &token.value.path)
+            && token.create_revision <= self.tombstone_revision
     }
 }

@@ -8,7 +8,7 @@
 //!
 //! The number of path tombstones is unlimited, so they are not held in memory. Token validation
 //! reads the tombstones for each prefix of the token's source path, but only if the token is no
-//! newer than the latest path revocation.
+//! newer than the latest path revocation in its namespace or an ancestor.
 
 use super::{Context, Plan, TokenError};
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
         CleanupQueue, CleanupTask, TokenPathTombstones, Txn, Urgency, key_of, range_of, successor,
     },
     types::{
-        Path, UnixMillis,
+        NamespaceId, Path, UnixMillis,
         limits::{BATCH_TTL_SECONDS_MAX, TOKEN_PATH_TOMBSTONE_MARGIN_MS},
     },
 };
@@ -51,10 +51,48 @@ pub(crate) fn revoke_path(
     {
         txn.delete_range(longer_paths);
     }
-    for key in [path, &NameChain::default()] {
+
+    // A tenant's revocation must not cause lookups for the tokens of other namespaces.
+    let namespace = context.namespace();
+    let owner = if path.starts_with(&namespace.chain()) {
+        namespace.id()
+    } else {
+        NamespaceId::ROOT
+    };
+
+    for key in [path, &TokenPathTombstones::revision_key(owner)] {
         txn.insert::<TokenPathTombstones>(barrier, key, &context.now, random)?;
     }
     txn.insert_plain::<CleanupQueue>(&CleanupTask::Path(path.clone()), &())?;
+    Ok(())
+}
+
+/// Deletes a tombstone that no token needs any more. The last one of a deleted namespace takes the
+/// namespace's revision row with it.
+pub(super) fn delete_tombstone(
+    context: Context<'_>,
+    txn: &mut Txn,
+    path: &NameChain,
+) -> Result<(), TokenError> {
+    let view = context.view;
+    txn.delete::<TokenPathTombstones>(path);
+
+    // Only the chain of a whole namespace ends in an ID that has a revision row.
+    let last = path.names().last();
+    let revision_key = last
+        .and_then(|last| NamespaceId::from_slice(last.as_bytes()))
+        .map(TokenPathTombstones::revision_key);
+
+    if let Some(key) = revision_key
+        && view.mod_revision::<TokenPathTombstones>(&key)?.is_some()
+        && view
+            .scan::<TokenPathTombstones>(range_of::<TokenPathTombstones>(path.as_bytes()), 2)?
+            .len()
+            == 1
+    {
+        txn.delete::<TokenPathTombstones>(&key);
+    }
+
     Ok(())
 }
 
@@ -69,10 +107,11 @@ pub fn queue_old_path_tombstones(
     let view = context.view;
     let mut txn = Txn::default();
     let (_, end) = range_of::<TokenPathTombstones>(&[]);
-    // Skip the row with the empty key. It only records the revision of the latest path revocation,
-    // and is never deleted.
-    let after = after.cloned().unwrap_or_default();
-    let start = successor(&key_of::<TokenPathTombstones>(&after));
+    // Skip the revision rows, which sort first.
+    let start = match after {
+        Some(after) => successor(&key_of::<TokenPathTombstones>(after)),
+        None => range_of::<TokenPathTombstones>(&TokenPathTombstones::REVISION_PREFIX).1,
+    };
     let rows = view.peek::<TokenPathTombstones>((start, end), limit)?;
     for row in &rows {
         if retained_until(row.value) <= context.now {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::{
     Context, Permit, Plan, Renew, TokenError, TokenInfo, TokenPrecondition,
     login::{TokenParams, renewal_terms},
-    lookup::resolve,
     role,
+    target::resolve,
     ttl::{min_ttl, renewal},
     tuning::effective_ttl_bounds,
 };
@@ -47,13 +47,14 @@ pub fn renew(
     let groups = current_params
         .as_mut()
         .and_then(|params| params.group_aliases.take());
-    let (bounds, effective_record) = match &entry.record.login {
-        Some(login) => renewal_terms(context, &entry.record, login, current_params)?,
-        None => (
-            effective_ttl_bounds(context)?,
-            apply_role_ttls(context, &entry.record)?,
-        ),
-    };
+    let (bounds, effective_record) =
+        context.in_namespace(entry.namespace(), |home| match &entry.record.login {
+            Some(login) => renewal_terms(home, &entry.record, login, current_params),
+            None => Ok((
+                effective_ttl_bounds(home)?,
+                apply_role_ttls(home, &entry.record)?,
+            )),
+        })?;
     let (expiry, warnings) = renewal(&bounds, &effective_record, *increment, context.now)?;
 
     let barrier = context.view.barrier();
@@ -62,7 +63,9 @@ pub fn renew(
     if let (Some(groups), Some(login), Some(entity)) = (groups, &entry.record.login, &entry.entity)
     {
         let entity = entity.record().id;
-        let refreshed = identity::renew_login(context, &mut txn, entity, login, &groups, random)?;
+        let refreshed = context.in_namespace(entry.namespace(), |home| {
+            identity::renew_login(home, &mut txn, entity, login, &groups, random)
+        })?;
         entry.entity = refreshed.or(entry.entity);
     }
 

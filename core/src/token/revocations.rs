@@ -4,7 +4,7 @@
 //! - prefix tombstones, each of which revokes the leases under a prefix;
 //! - entity tombstones, each of which revokes the tokens that store an entity ID;
 //! - orphan markers, each of which records a token that was revoked while its children stay valid;
-//! - the revision of the latest revocation of tokens by source path.
+//! - the revision of each namespace's latest revocation of tokens by source path.
 //!
 //! The index is maintained only from applied keys and revisions, so it needs no barrier key. It
 //! must match the applied state of the view that it is used with. An older index lacks revocations.
@@ -20,10 +20,10 @@ use crate::{
     barrier::{NameChain, TokenHash},
     shared_map::SharedMap,
     state::{
-        EntityTombstones, OrphanMarkers, PrefixTombstones, SharedTable, Store, StoreError, TAG,
-        Table, TokenPathTombstones, Tombstones, key_of, range_of,
+        EntityTombstones, OrphanMarkers, PrefixTombstones, RevokedEntity, SharedTable, Store,
+        StoreError, TAG, Table, TokenPathTombstones, Tombstones, key_of, range_of,
     },
-    types::EntityId,
+    types::{EntityId, Namespace, NamespaceId},
 };
 
 /// Number of rows to read per scan while loading.
@@ -36,10 +36,10 @@ pub struct Revocations {
     tombstones: SharedMap<TokenHash, u64>,
     markers: SharedMap<TokenHash, u64>,
     prefixes: SharedMap<NameChain, u64>,
-    entities: SharedMap<EntityId, u64>,
-    /// Revision of the latest source path revocation. Path tombstones are unlimited in number, so
-    /// they are read from the state, and only for tokens no newer than this.
-    last_path_revocation: Option<u64>,
+    entities: SharedMap<RevokedEntity, u64>,
+    /// Revision of each namespace's latest source path revocation. Path tombstones are unlimited in
+    /// number, so they are read from the state, and only for tokens no newer than this.
+    last_path_revocations: SharedMap<NamespaceId, u64>,
 }
 
 /// A parsed key of one of the tracked tables.
@@ -47,9 +47,9 @@ enum TrackedKey {
     Tombstone(TokenHash),
     Marker(TokenHash),
     Prefix(NameChain),
-    Entity(EntityId),
-    /// The row that is rewritten with every path revocation.
-    LastPathRevocation,
+    Entity(RevokedEntity),
+    /// The row that is rewritten with every path revocation in a namespace.
+    LastPathRevocation(NamespaceId),
 }
 
 impl Revocations {
@@ -70,8 +70,6 @@ impl Revocations {
                 }
             }
         }
-        let last_path_revocation = store.get(&last_path_revocation_key())?;
-        revocations.last_path_revocation = last_path_revocation.map(|row| row.mod_revision);
         Ok(revocations)
     }
 
@@ -82,11 +80,9 @@ impl Revocations {
 
     /// Returns whether deleting this range affects the set.
     pub fn tracks_range(start: &[u8], end: &[u8]) -> bool {
-        let last_path_revocation = last_path_revocation_key();
         tracked_ranges()
             .iter()
             .any(|(first, last)| start < last && first < end)
-            || (start <= last_path_revocation.as_ref() && last_path_revocation.as_ref() < end)
     }
 
     /// Applies a write of `key` at `revision`.
@@ -96,7 +92,9 @@ impl Revocations {
             Some(TrackedKey::Marker(hash)) => self.markers.insert(hash, revision),
             Some(TrackedKey::Prefix(chain)) => self.prefixes.insert(chain, revision),
             Some(TrackedKey::Entity(id)) => self.entities.insert(id, revision),
-            Some(TrackedKey::LastPathRevocation) => self.last_path_revocation.replace(revision),
+            Some(TrackedKey::LastPathRevocation(id)) => {
+                self.last_path_revocations.insert(id, revision)
+            }
             None => None,
         };
     }
@@ -108,7 +106,7 @@ impl Revocations {
             Some(TrackedKey::Marker(hash)) => self.markers.remove(&hash),
             Some(TrackedKey::Prefix(chain)) => self.prefixes.remove(&chain),
             Some(TrackedKey::Entity(id)) => self.entities.remove(&id),
-            Some(TrackedKey::LastPathRevocation) => self.last_path_revocation.take(),
+            Some(TrackedKey::LastPathRevocation(id)) => self.last_path_revocations.remove(&id),
             None => None,
         };
     }
@@ -119,10 +117,10 @@ impl Revocations {
         remove_range::<OrphanMarkers>(&mut self.markers, start, end);
         remove_range::<PrefixTombstones>(&mut self.prefixes, start, end);
         remove_range::<EntityTombstones>(&mut self.entities, start, end);
-        let last_path_revocation = last_path_revocation_key();
-        if start <= last_path_revocation.as_ref() && last_path_revocation.as_ref() < end {
-            self.last_path_revocation = None;
-        }
+        self.last_path_revocations.remove_between(
+            |id| last_path_revocation_key(*id).as_ref() < start,
+            |id| last_path_revocation_key(*id).as_ref() >= end,
+        );
     }
 
     /// Returns the token tombstones that await cleanup.
@@ -163,9 +161,11 @@ impl Revocations {
     }
 
     /// Returns whether a path tombstone could revoke a token created at this revision.
-    pub(super) fn may_revoke_by_path(&self, create_revision: u64) -> bool {
-        self.last_path_revocation
-            .is_some_and(|at| create_revision <= at)
+    pub(super) fn may_revoke_by_path(&self, namespace: &Namespace, create_revision: u64) -> bool {
+        namespace
+            .ids_from_root()
+            .filter_map(|id| self.last_path_revocations.get(&id))
+            .any(|&at| create_revision <= at)
     }
 
     /// Returns the next token tombstone after `after`, wrapping around to the first.
@@ -203,17 +203,24 @@ impl Revocations {
 
     /// Returns whether an entity tombstone revokes a token created at this revision. The token's
     /// ancestors must be checked separately.
-    pub(super) fn revokes_entity(&self, entity: Option<EntityId>, create_revision: u64) -> bool {
-        entity
-            .and_then(|id| self.entities.get(&id))
-            .is_some_and(|&at| create_revision <= at)
+    pub(super) fn revokes_entity(
+        &self,
+        namespace: &Namespace,
+        entity: Option<EntityId>,
+        create_revision: u64,
+    ) -> bool {
+        entity_tombstone_keys(namespace, entity)
+            .filter_map(|key| self.entities.get(&key))
+            .any(|&at| create_revision <= at)
     }
 
     /// Returns the index as it would be after these entities were revoked.
-    pub(super) fn with_entities(&self, ids: &[EntityId]) -> Self {
+    pub(super) fn with_entities(&self, namespace: &Namespace, ids: &[EntityId]) -> Self {
         let mut revocations = self.clone();
         for id in ids {
-            revocations.entities.insert(*id, u64::MAX);
+            revocations
+                .entities
+                .insert(RevokedEntity::new(*id, namespace.id()), u64::MAX);
         }
         revocations
     }
@@ -259,9 +266,22 @@ impl Revocations {
     }
 }
 
-/// Returns the key ranges of the tables that are held entirely in memory.
-fn tracked_ranges() -> [(Bytes, Bytes); 4] {
+/// Returns the keys of the tombstones that can revoke a token of `namespace` that stores `entity`.
+pub(super) fn entity_tombstone_keys(
+    namespace: &Namespace,
+    entity: Option<EntityId>,
+) -> impl Iterator<Item = RevokedEntity> {
+    namespace
+        .ids_from_root()
+        .map_while(move |id| Some(RevokedEntity::new(entity?, id)))
+}
+
+/// Returns the key ranges that are held in memory.
+fn tracked_ranges() -> [(Bytes, Bytes); 5] {
+    let (_, revisions_end) = range_of::<TokenPathTombstones>(&TokenPathTombstones::REVISION_PREFIX);
+
     [
+        (last_path_revocation_key(NamespaceId::ROOT), revisions_end),
         range_of::<Tombstones>(&[]),
         range_of::<OrphanMarkers>(&[]),
         range_of::<PrefixTombstones>(&[]),
@@ -270,8 +290,8 @@ fn tracked_ranges() -> [(Bytes, Bytes); 4] {
 }
 
 /// Returns the key of the [`TokenPathTombstones`] row that is rewritten with every path tombstone.
-fn last_path_revocation_key() -> Bytes {
-    key_of::<TokenPathTombstones>(&NameChain::default())
+fn last_path_revocation_key(namespace: NamespaceId) -> Bytes {
+    key_of::<TokenPathTombstones>(&TokenPathTombstones::revision_key(namespace))
 }
 
 /// Removes a table's entries from `start` (inclusive) to `end` (exclusive).
@@ -297,8 +317,10 @@ fn parse_key(key: &[u8]) -> Option<TrackedKey> {
         Tombstones::ID => TokenHash::from_slice(rest).map(TrackedKey::Tombstone),
         OrphanMarkers::ID => TokenHash::from_slice(rest).map(TrackedKey::Marker),
         PrefixTombstones::ID => NameChain::from_slice(rest).map(TrackedKey::Prefix),
-        EntityTombstones::ID => EntityId::from_slice(rest).map(TrackedKey::Entity),
-        TokenPathTombstones::ID => rest.is_empty().then_some(TrackedKey::LastPathRevocation),
+        EntityTombstones::ID => EntityTombstones::read_key(rest).map(TrackedKey::Entity),
+        TokenPathTombstones::ID => {
+            TokenPathTombstones::revision_owner(rest).map(TrackedKey::LastPathRevocation)
+        }
         _ => None,
     }
 }

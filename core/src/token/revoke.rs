@@ -2,9 +2,13 @@
 //! once it commits. Cleanup deletes the remaining records later.
 
 use super::{
-    Context, Permit, Plan, Revoke, RevokeOrphan, TokenEntry, TokenError, TokenPrecondition,
-    TokenTarget, cleanup_queue::queue_cubbyhole_cleanup, denial::GENERATE_ROOT_HINT,
-    entry::find_by_hash, lookup::resolve, token_lease::key_of_token_lease,
+    Context, MissingPrivilege, Permit, Plan, Revoke, RevokeOrphan, TokenEntry, TokenError,
+    TokenPrecondition, TokenTarget,
+    cleanup_queue::queue_cubbyhole_cleanup,
+    denial::GENERATE_ROOT_HINT,
+    entry::find_by_hash,
+    target::{is_out_of_reach, resolve, stored_row},
+    token_lease::key_of_token_lease,
 };
 use crate::{
     barrier::TokenHash,
@@ -60,6 +64,10 @@ pub fn revoke(
             emit_termination(context, &mut txn, EventKind::Revoked, &entry);
             true
         }
+        // The token may be valid, so this must not look like a success.
+        None if is_out_of_reach(context, target)? => {
+            return Err(MissingPrivilege::OtherNamespace.into());
+        }
         None => revoke_if_expiration_paused(context, &mut txn, target, random)?,
     };
 
@@ -83,26 +91,15 @@ fn revoke_if_expiration_paused(
     random: &mut dyn Random,
 ) -> Result<bool, TokenError> {
     let view = context.view;
-    let barrier = context.view.barrier();
     if view.peek_row::<ExpirationHolds>(&())?.is_none() {
         return Ok(false);
     }
 
-    let hash = match target {
-        TokenTarget::Caller => return Ok(false),
-        TokenTarget::Id(id) => barrier.token_hash(id),
-        TokenTarget::Accessor(accessor) => {
-            match view.get::<Accessors>(&barrier.accessor_hash(accessor))? {
-                Some(row) => row.value.token,
-                None => return Ok(false),
-            }
-        }
-    };
-    let Some(row) = view.get::<Tokens>(&hash)? else {
+    let Some(row) = stored_row(context, target)? else {
         return Ok(false);
     };
 
-    view.depend_on::<Tombstones>(&hash);
+    view.depend_on::<Tombstones>(&row.key);
     expire_tree(context, txn, row, random)?;
     Ok(true)
 }

@@ -94,7 +94,7 @@ pub(super) fn is_revoked_in_lower_case(
 
     let path = normalize_source_path(context, path)?;
     let hashes = context.view.name_chain(path.split('/'));
-    is_revoked_by_path(context, (&path, &hashes), created)
+    is_revoked_by_path(context, context.namespace(), (&path, &hashes), created)
 }
 
 /// Returns the distinct spellings under which the tokens of a prefix can be recorded: as given, in

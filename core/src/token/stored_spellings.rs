@@ -87,7 +87,11 @@ fn capitalized_names(view: &View<'_>, logins: &str) -> Result<CapitalizedNames, 
     let depth = logins.split('/').count();
     let (mut start, end) = range_of::<TokenLeases>(hash_segments(view, logins, depth).as_bytes());
     while let Some(row) = view.peek::<TokenLeases>((start, end.clone()), 1)?.pop() {
-        let user: NameChain = row.key.names().take(depth + 1).collect();
+        let user: NameChain = row
+            .key
+            .names()
+            .take(view.namespace().depth() + depth + 1)
+            .collect();
         (_, start) = range_of::<TokenLeases>(user.as_bytes());
         paths.extend(token_path(view, &row)?);
     }

@@ -7,6 +7,7 @@ mod entity_revocation;
 mod kinds;
 pub(crate) mod logins;
 mod model;
+mod namespaces;
 mod path_cleanup;
 mod protected;
 pub(crate) mod races;
@@ -130,7 +131,7 @@ impl TestCluster {
             wrap_ttl: None,
         };
         let Plan { mut txn, response } = operation(context, &mut self.random)?;
-        crate::quota::update_lease_counts(&view, &mut txn, &mut self.random).unwrap();
+        crate::quota::update_lease_counts(context, &mut txn, &mut self.random).unwrap();
         if !txn.is_empty() {
             self.apply(txn);
         }

@@ -26,11 +26,15 @@ impl Action for TidyAction {
 
 /// Returns the number of revocations that are still being cleaned up: for tokens, revoked trees
 /// (tombstones) and tokens revoked with `revoke-orphan` (orphan markers); for leases, revoked
-/// prefixes.
-pub fn pending_cleanup_count(permit: &Permit<'_, TidyAction>) -> usize {
+/// prefixes. The number covers the whole cluster, so only the root namespace gets it.
+pub fn pending_cleanup_count(permit: &Permit<'_, TidyAction>) -> Option<usize> {
     let revocations = permit.context.revocations;
-    match permit.action {
-        TidyAction::Tokens => revocations.tombstones().count() + revocations.markers().count(),
-        TidyAction::Leases => revocations.prefixes().count(),
-    }
+    permit
+        .context
+        .namespace()
+        .is_root()
+        .then(|| match permit.action {
+            TidyAction::Tokens => revocations.tombstones().count() + revocations.markers().count(),
+            TidyAction::Leases => revocations.prefixes().count(),
+        })
 }

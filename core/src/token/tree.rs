@@ -3,7 +3,7 @@
 
 use super::{
     Context, ListTokens, Permit, TokenError, TokenFilter, TokenInfo, TokenTarget,
-    entry::find_by_hash, lookup::lookup_target,
+    entry::find_by_hash, target::lookup_target,
 };
 use crate::{
     barrier::TokenHash,
@@ -138,7 +138,10 @@ fn token_at(
         [hash] => (None, hash),
         [] => return Ok(None),
     };
-    let entry = find_by_hash(context, hash)?;
+
+    // The position can come from a client.
+    let entry = find_by_hash(context, hash)?
+        .filter(|entry| context.namespace().contains(entry.namespace()));
     let entry = entry.filter(|entry| parent.is_none() || entry.ancestors.last() == parent);
-    Ok(entry.map(|entry| TokenInfo::new(&entry, None, context.now)))
+    Ok(entry.map(|entry| TokenInfo::seen_from(context, &entry, None)))
 }

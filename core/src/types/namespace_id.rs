@@ -155,6 +155,15 @@ impl Namespace {
             .map_or(&[], |tenant| tenant.chain.as_bytes())
     }
 
+    /// Iterates over the IDs from the root down to this namespace, including both.
+    pub(crate) fn ids_from_root(&self) -> impl Iterator<Item = NamespaceId> {
+        let tenants = self
+            .ids()
+            .chunks(NamespaceId::BYTES)
+            .filter_map(NamespaceId::from_slice);
+        std::iter::once(NamespaceId::ROOT).chain(tenants)
+    }
+
     /// Returns whether `other` is this namespace or one of its descendants.
     pub fn contains(&self, other: &Self) -> bool {
         other.ids().starts_with(self.ids())

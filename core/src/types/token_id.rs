@@ -6,7 +6,7 @@ use std::{borrow::Cow, fmt};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 
 use super::{
-    Secret,
+    NamespaceId, Secret,
     limits::{
         ACCESSOR_CHARS, TOKEN_ID_BYTES_MAX, TOKEN_ID_CUSTOM_BYTES_MAX, TOKEN_ID_CUSTOM_BYTES_MIN,
         TOKEN_ID_RANDOM_CHARS,
@@ -150,7 +150,8 @@ impl fmt::Debug for TokenId {
     }
 }
 
-/// A handle for managing a token without knowing its ID.
+/// A handle for managing a token without knowing its ID. Outside the root namespace, it ends in a dot
+/// and the ID of the token's namespace.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Accessor(String);
 
@@ -162,10 +163,21 @@ impl Accessor {
         Self(text)
     }
 
+    /// Turns a newly generated accessor into one of `namespace`.
+    pub(crate) fn in_namespace(self, namespace: NamespaceId) -> Self {
+        Self(namespace.qualify(self.0))
+    }
+
+    /// Returns the namespace that the accessor names, which need not exist.
+    pub fn namespace(&self) -> NamespaceId {
+        NamespaceId::split_suffix(&self.0).1
+    }
+
     /// Parses an accessor. Returns `None` if `text` is malformed.
     pub fn parse(text: &str) -> Option<Self> {
+        let (local, _) = NamespaceId::split_suffix(text);
         let is_valid =
-            text.len() == ACCESSOR_CHARS && text.bytes().all(|b| b.is_ascii_alphanumeric());
+            local.len() == ACCESSOR_CHARS && local.bytes().all(|b| b.is_ascii_alphanumeric());
         is_valid.then(|| Self(text.to_owned()))
     }
 
@@ -197,6 +209,30 @@ mod tests {
         assert_ne!(TokenId::issue(&mut random), id);
         let accessor = Accessor::issue(&mut random);
         assert_eq!(Accessor::parse(accessor.as_str()), Some(accessor));
+    }
+
+    #[test]
+    fn an_accessor_has_at_most_one_canonical_namespace_suffix() {
+        let local = "x".repeat(ACCESSOR_CHARS);
+        let id = "ab".repeat(16);
+
+        let accessor = Accessor::parse(&format!("{local}.{id}")).unwrap();
+        assert_eq!(accessor.namespace().to_string(), id);
+
+        for suffix in [
+            "",
+            "root",
+            "ab",
+            &"00".repeat(16),
+            &id.to_uppercase(),
+            &format!("{id}.{id}"),
+        ] {
+            assert_eq!(
+                Accessor::parse(&format!("{local}.{suffix}")),
+                None,
+                "{suffix}"
+            );
+        }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Response wrapping. A response is stored in the cubbyhole of a new single-use token. Its contents
 //! are opaque here. Holding the token is sufficient to unwrap it; no policy is checked.
+//! That also holds across namespaces. The token belongs to the namespace of the wrapped request.
 
 #[cfg(test)]
 mod tests;
@@ -16,8 +17,8 @@ use crate::{
     },
     token::{self, Action, Context, ErrorKind, Plan, RequiredAccess, TokenEntry},
     types::{
-        Accessor, Cidrs, DisplayName, Expiry, Meta, PolicySet, Secret, TokenId, Ttl, UnixMillis,
-        limits::CUBBYHOLE_BYTES_MAX,
+        Accessor, Cidrs, DisplayName, Expiry, Meta, Namespace, PolicySet, Secret, TokenId, Ttl,
+        UnixMillis, limits::CUBBYHOLE_BYTES_MAX,
     },
 };
 
@@ -59,7 +60,9 @@ impl Action for WrappingAction {
 /// The details of a wrapping token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WrappingInfo {
-    /// Path of the request whose response is wrapped.
+    /// Namespace of the request whose response is wrapped.
+    pub namespace: Namespace,
+    /// Path of that request within its namespace.
     pub creation_path: String,
     /// When the token was created.
     pub creation_time: UnixMillis,
@@ -128,6 +131,7 @@ pub fn wrap(
             token: issued.id,
             accessor: issued.info.accessor,
             info: WrappingInfo {
+                namespace: context.namespace().clone(),
                 creation_path: path.to_owned(),
                 creation_time: context.now,
                 ttl,
@@ -146,7 +150,7 @@ fn wrapping_token_record(
 ) -> TokenRecord {
     TokenRecord {
         namespace: context.namespace().clone(),
-        accessor: Some(Accessor::issue(random)),
+        accessor: Some(Accessor::issue(random).in_namespace(context.namespace().id())),
         ancestors: Vec::new(),
         policies: PolicySet::response_wrapping(),
         path: path.to_owned(),
@@ -190,7 +194,7 @@ pub fn lookup(context: Context<'_>, id: &TokenId) -> Result<WrappingInfo, Reques
     find(context, id).map(|entry| info(&entry))
 }
 
-/// Moves a wrapped response to a new token with the same TTL, and revokes the old token.
+/// Moves a wrapped response to a new token with the same namespace and TTL, and revokes the old one.
 ///
 /// # Errors
 /// Same as [`unwrap`].
@@ -203,7 +207,9 @@ pub fn rewrap(
     let unwrapped = take_response(context, &entry, random)?;
     let info = info(&entry);
     let path = &info.creation_path;
-    let mut plan = wrap(context, path, info.ttl, unwrapped.response, random)?;
+    let mut plan = context.in_namespace(&info.namespace, |home| {
+        wrap(home, path, info.ttl, unwrapped.response, random)
+    })?;
     plan.txn.append(unwrapped.txn);
     Ok(plan)
 }
@@ -211,6 +217,7 @@ pub fn rewrap(
 fn info(entry: &TokenEntry) -> WrappingInfo {
     let record = entry.record();
     WrappingInfo {
+        namespace: record.namespace.clone(),
         creation_path: record.path.clone(),
         creation_time: record.created,
         ttl: record.creation_ttl.unwrap_or_default(),

@@ -76,6 +76,7 @@ fn rewrap_preserves_the_response_and_its_ttl() {
     let new = cluster.commit(|context, random| rewrap(context, &old.token, random));
     let new = new.unwrap();
     let expected = WrappingInfo {
+        namespace: Namespace::ROOT,
         creation_time: cluster.now,
         ..old.info
     };

@@ -44,7 +44,10 @@ pub fn capped_page_size(requested: u32, rows: u32) -> u32 {
 
 /// Decodes a page token into the key after which the page starts. Returns `None` for the first
 /// page.
-pub fn page_start<K>(token: &str, key: fn(&[u8]) -> Option<K>) -> Result<Option<K>, Error> {
+pub fn page_start<K>(
+    token: &str,
+    key: impl FnOnce(&[u8]) -> Option<K>,
+) -> Result<Option<K>, Error> {
     if token.is_empty() {
         return Ok(None);
     }

@@ -6,10 +6,10 @@ use tenure_backends::RenewedLogin;
 use tenure_core::{
     state::Urgency,
     token::{
-        self, Create, CreatePath, CreateRequest, Lookup, Permit, Renew, Revoke, RevokeOrphan,
-        TokenTarget,
+        self, Context, Create, CreatePath, CreateRequest, Lookup, Permit, Renew, Revoke,
+        RevokeOrphan, TokenTarget,
     },
-    types::{Accessor, Meta, PolicySet, TokenId, TtlRequest},
+    types::{Accessor, Meta, Namespace, PolicySet, TokenId, TtlRequest},
 };
 use tenure_proto::v1;
 
@@ -26,6 +26,7 @@ use crate::{
 
 impl Call for v1::CreateTokenRequest {
     const ACCESS: Access = Access::Write;
+    const IN_NAMESPACES: bool = true;
     type Action = Create;
 
     fn action(&self) -> Result<Create, Error> {
@@ -103,16 +104,38 @@ fn create_request(request: &v1::CreateTokenRequest) -> Result<CreateRequest, Err
     })
 }
 
+/// Selects a token's own namespace. An invalid token selects none, and is rejected later.
+pub(super) fn token_namespace(
+    context: Context<'_>,
+    token: Option<&TokenId>,
+) -> Result<Option<Namespace>, Error> {
+    match token {
+        Some(id) => Ok(token::namespace_of(context, id)?),
+        None => Ok(None),
+    }
+}
+
 /// Implements a token lookup call.
 macro_rules! lookup {
     ($($request:ident -> $response:ident: $target:expr;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::Read;
+            const IN_NAMESPACES: bool = true;
             type Action = Lookup;
 
             fn action(&self) -> Result<Lookup, Error> {
                 let target: fn(&Self) -> Result<TokenTarget, Error> = $target;
                 target(self).map(Lookup)
+            }
+
+            fn select_namespace(
+                &self,
+                context: Context<'_>,
+                token: Option<&TokenId>,
+            ) -> Result<Option<Namespace>, Error> {
+                let target: fn(&Self) -> Result<TokenTarget, Error> = $target;
+                let is_self = matches!(target(self), Ok(TokenTarget::Caller));
+                token_namespace(context, token.filter(|_| is_self))
             }
 
             fn plan(
@@ -139,6 +162,7 @@ macro_rules! renew {
     ($($request:ident -> $response:ident: $target:expr;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::Write;
+            const IN_NAMESPACES: bool = true;
             const URGENCY: Urgency = Urgency::Renewal;
             type Action = Renew;
 
@@ -146,6 +170,16 @@ macro_rules! renew {
                 let target: fn(&Self) -> Result<TokenTarget, Error> = $target;
                 let increment: TtlRequest = ttl("increment", self.increment.as_ref())?;
                 Ok(Renew(target(self)?, increment))
+            }
+
+            fn select_namespace(
+                &self,
+                context: Context<'_>,
+                token: Option<&TokenId>,
+            ) -> Result<Option<Namespace>, Error> {
+                let target: fn(&Self) -> Result<TokenTarget, Error> = $target;
+                let is_self = matches!(target(self), Ok(TokenTarget::Caller));
+                token_namespace(context, token.filter(|_| is_self))
             }
 
             fn plan(
@@ -200,12 +234,23 @@ macro_rules! revoke {
     ($($request:ident -> $response:ident: $rule:ident, $action:ident, $target:expr, $build:expr;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::Write;
+            const IN_NAMESPACES: bool = true;
             const URGENCY: Urgency = Urgency::Revocation;
             type Action = $action;
 
             fn action(&self) -> Result<$action, Error> {
                 let target: fn(&Self) -> Result<TokenTarget, Error> = $target;
                 target(self).map($action)
+            }
+
+            fn select_namespace(
+                &self,
+                context: Context<'_>,
+                token: Option<&TokenId>,
+            ) -> Result<Option<Namespace>, Error> {
+                let target: fn(&Self) -> Result<TokenTarget, Error> = $target;
+                let is_self = matches!(target(self), Ok(TokenTarget::Caller));
+                token_namespace(context, token.filter(|_| is_self))
             }
 
             fn plan(

@@ -1,9 +1,8 @@
 //! The `TokenService` call that revokes all tokens of an entity.
 
 use tenure_core::{
-    barrier::TokenHash,
     state::{Txn, Urgency},
-    token::{EntityPreview, EntityRevocation, Permit, RevokeEntity},
+    token::{EntityPreview, EntityRevocation, Permit, RevokeEntity, ScanCursor},
 };
 use tenure_proto::v1;
 
@@ -20,6 +19,7 @@ use crate::{
 
 impl Call for v1::RevokeEntityRequest {
     const ACCESS: Access = Access::Write;
+    const IN_NAMESPACES: bool = true;
     const URGENCY: Urgency = Urgency::Revocation;
     type Action = RevokeEntity;
 
@@ -32,7 +32,9 @@ impl Call for v1::RevokeEntityRequest {
         permit: &Permit<'_, RevokeEntity>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let after = page_start(&self.page_token, TokenHash::from_slice)?;
+        let after = page_start(&self.page_token, |bytes| {
+            ScanCursor::parse(permit.context().namespace(), bytes)
+        })?;
         if after.is_some() && !self.dry_run {
             return Err(Error::invalid_argument("page_token: requires dry_run"));
         }
@@ -67,9 +69,7 @@ impl Call for v1::RevokeEntityRequest {
             has_more_orphans: revocation.has_more_orphans,
             remaining: revocation.remaining,
             tokens: preview.tokens.into_iter().map(summary).collect(),
-            next_page_token: page_token(
-                preview.next.as_ref().map(|next| next.as_bytes().as_slice()),
-            ),
+            next_page_token: page_token(preview.next.as_ref().map(ScanCursor::as_bytes)),
         };
         Ok(Planned::new(txn, response))
     }

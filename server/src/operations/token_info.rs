@@ -88,6 +88,7 @@ pub(super) fn info(info: TokenInfo) -> v1::TokenInfo {
         r#type: kind(&info),
         policies: policies(&info.policies),
         identity_policies: policies(&info.identity_policies),
+        namespace_path: info.namespace.path().to_owned(),
         path: info.path.clone(),
         meta: info
             .meta
@@ -120,6 +121,7 @@ pub(super) fn summary(info: TokenInfo) -> v1::TokenSummary {
         parent_accessor: accessor(info.parent.as_ref()),
         display_name: info.display_name.as_str().to_owned(),
         policies: policies(&info.policies),
+        namespace_path: info.namespace.path().to_owned(),
         path: info.path.clone(),
         role: role(&info),
         login_role: login_role(&info),

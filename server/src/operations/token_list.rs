@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tenure_core::{
-    barrier::{AccessorHash, TokenHash},
-    token::{self, ListTokens, Permit, TokenFilter, TreePosition},
+    barrier::AccessorHash,
+    token::{self, ListTokens, Permit, ScanCursor, TokenFilter, TreePosition},
     types::{Accessor, PolicyName, UnixMillis},
 };
 use tenure_proto::v1;
@@ -22,6 +22,7 @@ use crate::{
 
 impl Call for v1::ListAccessorsRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = ListTokens;
 
     fn action(&self) -> Result<ListTokens, Error> {
@@ -66,6 +67,7 @@ impl Call for v1::ListAccessorsRequest {
 
 impl Call for v1::CountTokensRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     const IS_LIST: bool = true;
     type Action = ListTokens;
 
@@ -78,12 +80,14 @@ impl Call for v1::CountTokensRequest {
         permit: &Permit<'_, ListTokens>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let after = page_start(&self.page_token, TokenHash::from_slice)?;
+        let after = page_start(&self.page_token, |bytes| {
+            ScanCursor::parse(permit.context().namespace(), bytes)
+        })?;
         let (tokens, next) = token::scan(permit, after.as_ref(), &stopwatch())?;
 
         Ok(Planned::read_only(v1::CountTokensResponse {
             groups: groups(&tokens),
-            next_page_token: page_token(next.as_ref().map(|next| next.as_bytes().as_slice())),
+            next_page_token: page_token(next.as_ref().map(ScanCursor::as_bytes)),
         }))
     }
 }

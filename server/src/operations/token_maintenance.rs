@@ -12,6 +12,7 @@ use crate::{
 
 impl Call for v1::TuneTokensRequest {
     const ACCESS: Access = Access::Write;
+    const IN_NAMESPACES: bool = true;
     type Action = TuneTokens;
 
     fn action(&self) -> Result<TuneTokens, Error> {
@@ -38,6 +39,7 @@ impl Call for v1::TuneTokensRequest {
 
 impl Call for v1::GetTokenTuningRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = TuneTokens;
 
     fn action(&self) -> Result<TuneTokens, Error> {
@@ -62,6 +64,7 @@ macro_rules! tidy {
     ($($request:ident -> $response:ident: $action:ident, $rows:literal;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::Read;
+            const IN_NAMESPACES: bool = true;
             type Action = TidyAction;
 
             fn action(&self) -> Result<TidyAction, Error> {
@@ -73,12 +76,10 @@ macro_rules! tidy {
                 permit: &Permit<'_, TidyAction>,
                 _scope: &Scope<'_>,
             ) -> Result<Planned<Self::Answer>, Error> {
-                let pending = token::pending_cleanup_count(permit);
-                let warning = format!(
-                    "{}: there is nothing to tidy; {pending} revocations are being cleaned \
-                     up automatically",
-                    $rows
-                );
+                let pending = token::pending_cleanup_count(permit).map_or_else(String::new, |count| {
+                    format!("; {count} revocations are being cleaned up automatically")
+                });
+                let warning = format!("{}: there is nothing to tidy{pending}", $rows);
                 Ok(Planned::read_only(v1::$response {
                     warnings: vec![warning],
                 }))

@@ -19,6 +19,7 @@ use crate::{
 
 impl Call for v1::WriteTokenRoleRequest {
     const ACCESS: Access = Access::Write;
+    const IN_NAMESPACES: bool = true;
     type Action = ManageRoles;
 
     fn action(&self) -> Result<ManageRoles, Error> {
@@ -46,6 +47,7 @@ impl Call for v1::WriteTokenRoleRequest {
 
 impl Call for v1::ReadTokenRoleRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = ManageRoles;
 
     fn action(&self) -> Result<ManageRoles, Error> {
@@ -65,6 +67,7 @@ impl Call for v1::ReadTokenRoleRequest {
 
 impl Call for v1::DeleteTokenRoleRequest {
     const ACCESS: Access = Access::Write;
+    const IN_NAMESPACES: bool = true;
     type Action = ManageRoles;
 
     fn action(&self) -> Result<ManageRoles, Error> {
@@ -84,6 +87,7 @@ impl Call for v1::DeleteTokenRoleRequest {
 
 impl Call for v1::ListTokenRolesRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = ManageRoles;
 
     fn action(&self) -> Result<ManageRoles, Error> {

@@ -1,16 +1,19 @@
 //! `WrappingService` calls. A caller that authenticates with the wrapping token itself needs no
-//! permission. Acting on another wrapping token needs authorization.
+//! permission. Acting on another wrapping token needs authorization in the caller's own namespace.
 
 use tenure_backends::json::read_parameters;
 use tenure_core::{
     policy::{Parameters, RequestParameters},
     token::{Context, Permit, authorize_with},
-    types::TokenId,
+    types::{Namespace, TokenId},
     wrapping::{self, WrappingAction},
 };
 use tenure_proto::v1;
 
-use super::convert::{duration, timestamp};
+use super::{
+    convert::{duration, timestamp},
+    token::token_namespace,
+};
 use crate::{
     error::Error,
     pipeline::{
@@ -42,6 +45,7 @@ impl RequestParameters for WrapData<'_> {
 impl Call for v1::WrapRequest {
     /// This call only reads. The write happens when the pipeline wraps its response.
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = WrappingAction;
 
     fn data(&self) -> Option<&[u8]> {
@@ -117,6 +121,7 @@ fn lookup(
 ) -> Result<Planned<v1::LookupWrappingResponse>, Error> {
     let info = wrapping::lookup(context, token)?;
     Ok(Planned::read_only(v1::LookupWrappingResponse {
+        namespace_path: info.namespace.path().to_owned(),
         creation_path: info.creation_path,
         creation_time: Some(timestamp(info.creation_time)),
         creation_ttl: Some(duration(info.ttl)),
@@ -128,10 +133,19 @@ macro_rules! wrapping_calls {
     ($($request:ident, $access:ident, $action:ident, $plan:ident;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::$access;
+            const IN_NAMESPACES: bool = true;
             type Action = WrappingAction;
 
             fn action(&self) -> Result<WrappingAction, Error> {
                 Ok(WrappingAction::$action)
+            }
+
+            fn select_namespace(
+                &self,
+                context: Context<'_>,
+                token: Option<&TokenId>,
+            ) -> Result<Option<Namespace>, Error> {
+                token_namespace(context, token)
             }
 
             fn plan(
@@ -161,10 +175,20 @@ wrapping_calls! {
 /// Anyone who holds a wrapping token may look it up, with or without a token of their own.
 impl Call for v1::LookupWrappingRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = WrappingAction;
 
     fn action(&self) -> Result<WrappingAction, Error> {
         Ok(WrappingAction::Lookup)
+    }
+
+    fn select_namespace(
+        &self,
+        context: Context<'_>,
+        token: Option<&TokenId>,
+    ) -> Result<Option<Namespace>, Error> {
+        let named = TokenId::parse(&self.token).ok();
+        token_namespace(context, named.as_ref().or(token))
     }
 
     fn plan_unauthenticated(

@@ -2,6 +2,7 @@
 //! and related tables.
 
 use super::*;
+use crate::types::NamespaceId;
 
 fn role() -> TokenRoleRecord {
     let names = |text: &str| vec![PolicyName::parse(text).unwrap()];
@@ -124,4 +125,47 @@ fn restore_marks_and_row_counts_round_trip() {
     assert!(RowCounts::read_key(b"").is_none() && RowCounts::decode(b"\x08\x02").is_none());
     assert!(RestoreMarks::decode(b"x").is_none() && RestoreMarks::read_key(b"x").is_none());
     assert!(BatchLeases::decode(b"x").is_none());
+}
+
+#[test]
+fn revocation_keys_of_namespaces_are_stable() {
+    let entity = EntityId::from_slice(&[6; 16]).unwrap();
+    let tenant = NamespaceId::from_slice(&[7; 16]).unwrap();
+
+    for (namespace, entity_suffix, revision_suffix) in [
+        (NamespaceId::ROOT, String::new(), String::new()),
+        (tenant, "07".repeat(16), "00".repeat(16) + &"07".repeat(16)),
+    ] {
+        let key = RevokedEntity::new(entity, namespace);
+        let stored = key_of::<EntityTombstones>(&key);
+        assert_eq!(
+            hex::encode(&stored),
+            format!("025f{}{entity_suffix}", "06".repeat(16))
+        );
+        assert_eq!(EntityTombstones::read_key(&stored[2..]), Some(key));
+
+        let stored = key_of::<TokenPathTombstones>(&TokenPathTombstones::revision_key(namespace));
+        assert_eq!(hex::encode(&stored), format!("0233{revision_suffix}"));
+        assert_eq!(
+            TokenPathTombstones::revision_owner(&stored[2..]),
+            Some(namespace)
+        );
+    }
+
+    assert_eq!(
+        EntityTombstones::read_key(&[[6; 16], [0; 16]].concat()),
+        None
+    );
+}
+
+#[test]
+fn the_cubbyhole_key_in_a_descendant_is_stable() {
+    let barrier = Barrier::new(&Keyring::generate(UnixMillis::new(0), &mut Sevens)).unwrap();
+    let token = TokenHash::from_slice(&[3; 32]).unwrap();
+    let tenant = NamespaceId::from_slice(&[7; 16]).unwrap();
+
+    assert_eq!(
+        CubbyholeSecretKey::in_descendant(&barrier, token, tenant, "a"),
+        CubbyholeSecretKey::new(&barrier, token, "\x0007070707070707070707070707070707/a")
+    );
 }

@@ -41,7 +41,7 @@ impl TestCluster {
     pub(crate) fn write_mounts(&mut self, mounts: Vec<MountRecord>) {
         let mut txn = Txn::default();
         txn.insert_in::<Mounts>(
-            &View::root(&self.store, &self.barrier),
+            &View::new(&self.store, &self.barrier, self.namespace.clone()),
             &(),
             &mounts,
             &mut self.random,

@@ -42,10 +42,13 @@ fn slow_count_returns_exactly_the_tokens_up_to_each_cursor() {
             scan(permit, after.as_ref(), &slow_every(1))
         });
         counted += tokens.len();
-        let Some(cursor) = next else { break };
+        let Some(cursor) = &next else { break };
 
         assert!(next > after);
-        assert_eq!(counted, rows.partition_point(|row| row.key <= cursor));
+        assert_eq!(
+            counted,
+            rows.partition_point(|row| row.key.as_bytes().as_slice() <= cursor.as_bytes())
+        );
         after = next;
     }
 

@@ -12,7 +12,7 @@ use super::{
     reply::Reply,
     route::{Route, list, read, write},
     seconds, time,
-    token_data::TokenData,
+    token_data::{TokenData, with_namespace_path},
     token_fields::{ACCESSOR, DRY_RUN, ENTITY, INCREMENT, PAGE_TOKEN, TOKEN, create},
 };
 use crate::error::Error;
@@ -319,14 +319,15 @@ impl HttpCall for v1::RevokeEntityRequest {
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         let summary = |token: &v1::TokenSummary| {
-            json!({
+            let data = json!({
                 "accessor": token.accessor,
                 "display_name": token.display_name,
                 "entity_id": token.entity_id,
                 "expire_time": time(token.expire_time.as_ref()),
                 "path": token.path,
                 "policies": token.policies,
-            })
+            });
+            with_namespace_path(data, &token.namespace_path)
         };
 
         Reply::data(json!({

@@ -29,6 +29,8 @@ pub(super) struct TokenData<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     last_renewal_time: Option<i64>,
     meta: Option<BTreeMap<&'a String, &'a String>>,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    namespace_path: &'a str,
     num_uses: i64,
     orphan: bool,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -61,6 +63,7 @@ impl<'a> TokenData<'a> {
             last_renewal: time(token.last_renewal_time.as_ref()),
             last_renewal_time: token.last_renewal_time.map(|at| at.seconds),
             meta: (!token.meta.is_empty()).then(|| token.meta.iter().collect()),
+            namespace_path: &token.namespace_path,
             num_uses: num_uses(token.num_uses),
             orphan: token.orphan,
             parent_accessor: &token.parent_accessor,
@@ -73,6 +76,17 @@ impl<'a> TokenData<'a> {
             r#type: token_type(token.r#type),
         }
     }
+}
+
+/// Adds `namespace_path` to the JSON object that describes a token, unless that is the root's.
+pub(super) fn with_namespace_path(mut data: Value, path: &str) -> Value {
+    if let Some(fields) = data.as_object_mut()
+        && !path.is_empty()
+    {
+        fields.insert("namespace_path".to_owned(), path.into());
+    }
+
+    data
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use super::{
     route::{Route, read, write},
     route_table::find_by_method,
     seconds, time, token,
+    token_data::with_namespace_path,
 };
 use crate::{
     error::Error,
@@ -88,11 +89,12 @@ impl HttpCall for v1::LookupWrappingRequest {
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        Reply::data(json!({
+        let data = json!({
             "creation_path": response.creation_path,
             "creation_time": time(response.creation_time.as_ref()),
             "creation_ttl": seconds(response.creation_ttl.as_ref()),
-        }))
+        });
+        Reply::data(with_namespace_path(data, &response.namespace_path))
     }
 }
 

@@ -3,8 +3,9 @@
 
 use tenure_core::{
     barrier::NameChain,
+    state::RevokedEntity,
     token::{self, Context, Plan, TokenError},
-    types::{EntityId, UnixMillis},
+    types::UnixMillis,
 };
 
 use crate::{
@@ -17,7 +18,7 @@ pub(super) const PATHS: JobKind = JobKind::new::<OldTombstones<NameChain>>(
     "OldPathTombstones",
     RunCondition::UnlessExpirationHeld,
 );
-pub(super) const ENTITIES: JobKind = JobKind::new::<OldTombstones<EntityId>>(
+pub(super) const ENTITIES: JobKind = JobKind::new::<OldTombstones<RevokedEntity>>(
     "OldEntityTombstones",
     RunCondition::UnlessExpirationHeld,
 );
@@ -34,7 +35,7 @@ impl TombstoneKey for NameChain {
     const SCAN: ScanStep<Self> = token::queue_old_path_tombstones;
 }
 
-impl TombstoneKey for EntityId {
+impl TombstoneKey for RevokedEntity {
     const SCAN: ScanStep<Self> = token::delete_old_entity_tombstones;
 }
 
