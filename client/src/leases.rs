@@ -184,7 +184,7 @@ impl Client {
                 prefix: prefix.to_owned(),
                 page_token,
                 by: by.into(),
-                irrevocable: false,
+                ..v1::CountLeasesRequest::default()
             };
             let page = self.invoke(Idempotency::Repeatable, request).await?;
 

@@ -392,6 +392,7 @@ fn a_lease_count_quota_covers_a_userpass_name_in_any_case() {
         let action = quota::WriteLeaseCount {
             name: Path::parse("q").unwrap(),
             path: "auth/m/login/Ann".to_owned(),
+            inheritable: None,
             max: 1,
         };
         quota::write_lease_count(
@@ -402,7 +403,7 @@ fn a_lease_count_quota_covers_a_userpass_name_in_any_case() {
     written.unwrap();
     // The test cluster does not update the counters, so the quota's initial scan finds the token.
     while cluster
-        .commit(|context, random| quota::count_existing(context.view, 100, random))
+        .commit(|context, random| quota::count_existing(context, 100, random))
         .unwrap()
     {}
     let error = cluster.log_in("auth/m/login/Ann", login).err().unwrap();

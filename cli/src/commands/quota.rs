@@ -147,6 +147,7 @@ async fn rate_limit(command: RateLimitCommand, context: &mut Context<'_>) -> Res
             let limit = proto::RateLimit {
                 name: args.name.clone(),
                 path: args.path,
+                inheritable: None,
                 rate: args.rate,
                 interval: args.interval.map(to_proto_duration),
                 block_interval: args.block_interval.map(to_proto_duration),

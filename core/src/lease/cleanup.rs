@@ -231,7 +231,7 @@ pub(crate) fn remove(
     let key = &lease.key;
     let record = &lease.value;
     match &record.credential {
-        None => txn.tally.record_lease_removal(key, lease.create_revision),
+        None => txn.tally.record_lease_removal(lease),
         Some(credential) => {
             let stage = match termination.kind {
                 EventKind::Expired => RevocationStage::Expired,

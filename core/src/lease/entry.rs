@@ -3,7 +3,10 @@
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
-use super::LeaseError;
+use super::{
+    LeaseError,
+    location::{LeaseLocation, locate},
+};
 use crate::{
     barrier::{NameChain, TokenHash},
     state::{Event, EventKind, EventSubject, Leases, PrefixTombstones, Row},
@@ -55,7 +58,7 @@ pub(super) fn resolve<A: Action>(
 ) -> Result<ValidLease, LeaseError> {
     let context = permit.context;
     let caller = permit.caller.entry();
-    let key = context.view.name_chain(id.segments());
+    let LeaseLocation { key, has_sudo } = locate(permit, id)?;
     let lease = match context.view.get::<Leases>(&key)? {
         // The permit's caller was validated in this view, so its rows need not be read again.
         Some(row) if row.value.token == *caller.hash() && row.value.batch.is_none() => {
@@ -66,8 +69,8 @@ pub(super) fn resolve<A: Action>(
         None => None,
     };
     lease
-        .filter(|lease| permit.has_sudo() || lease.is_owned_by(&permit.caller))
-        .ok_or_else(|| LeaseError::not_found(permit))
+        .filter(|lease| has_sudo || lease.is_owned_by(&permit.caller))
+        .ok_or_else(|| LeaseError::not_found(permit, id))
 }
 
 /// Returns the lease if it is valid, regardless of its owner.

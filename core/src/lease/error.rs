@@ -5,7 +5,7 @@ use crate::{
     quota::LeaseCountError,
     state::ReadError,
     token::{Action, ErrorKind, Permit, TokenError},
-    types::limits::LEASES_REVOKED_AT_ONCE_MAX,
+    types::{LeaseId, limits::LEASES_REVOKED_AT_ONCE_MAX},
 };
 
 /// An error from a lease operation.
@@ -60,12 +60,19 @@ pub enum LeasePrecondition {
     /// More leases match than one transaction can revoke.
     #[error("more than {LEASES_REVOKED_AT_ONCE_MAX} leases match the prefix; use a longer prefix")]
     TooMany,
+    /// The namespace's leases have been revoked, and it accepts no new ones.
+    #[error("the namespace is being deleted")]
+    NamespaceClosing,
 }
 
 impl LeaseError {
     /// Returns the error for a lease that does not exist or that the caller does not own.
-    pub(super) fn not_found<A: Action>(permit: &Permit<'_, A>) -> Self {
-        if permit.has_sudo() {
+    pub(super) fn not_found<A: Action>(permit: &Permit<'_, A>, id: &LeaseId) -> Self {
+        // The lease may exist in another namespace, so it must not be reported as revoked.
+        if id.namespace() != permit.context.namespace().id() {
+            let hint = "in the lease's namespace, which the suffix of its ID names";
+            Self::NotFoundAmongOwn(Some(hint.to_owned()))
+        } else if permit.has_sudo() {
             Self::NotFound
         } else {
             Self::NotFoundAmongOwn(permit.visible_rule())
@@ -100,6 +107,7 @@ impl LeaseError {
                 LeasePrecondition::LastUse => "LAST_USE",
                 LeasePrecondition::TokenLease => "LEASE_OF_TOKEN",
                 LeasePrecondition::TooMany => "TOO_MANY_LEASES",
+                LeasePrecondition::NamespaceClosing => "NAMESPACE_CLOSING",
             },
             Self::Token(error) => error.reason(),
         }

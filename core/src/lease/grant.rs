@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     cluster_version::{self, ClusterVersion},
-    quota,
+    namespace, quota,
     random::Random,
     state::{
         BatchLeases, BatchOwner, Due, DueKind, EventKind, LeaseRecord, LeasedCredential, Leases,
@@ -86,6 +86,10 @@ pub(super) fn create_lease(
         return Err(LeasePrecondition::LastUse.into());
     }
 
+    if !namespace::is_open(context)? {
+        return Err(LeasePrecondition::NamespaceClosing.into());
+    }
+
     let requested_ttls = RequestedTtls {
         ttl: new.ttl,
         ..RequestedTtls::default()
@@ -136,7 +140,7 @@ pub(super) fn create_lease(
     }
 
     let mut txn = Txn::default();
-    quota::admit_lease(context, &mut txn, &key)?;
+    quota::admit_lease(context, &mut txn, &key, record.id.path())?;
     txn.insert::<Leases>(barrier, &key, &record, random)?;
     for token in record.owners() {
         txn.insert::<LeasesByToken>(barrier, &(token, key.clone()), &(), random)?;

@@ -13,6 +13,9 @@ use crate::{
     types::limits::{COUNT_ROWS_MAX, PAGE_ROWS_MAX},
 };
 
+/// Bounds the rows that one page reads, because a prefix may have no lease that the caller can see.
+const PAGE_PREFIXES_MAX: usize = 32;
+
 /// A page of leases.
 #[derive(Clone, Debug)]
 pub struct LeasePage {
@@ -82,18 +85,27 @@ fn page(
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
     let mut leases = Vec::new();
     let mut next = None;
+    let mut finished = None;
 
-    for prefix in prefixes.remaining(after) {
-        let after = after.filter(|after| after.starts_with(prefix));
-        next = match limit.saturating_sub(leases.len()) {
-            0 => Some(prefix.clone()),
-            rows => walk(permit, prefix, scope, after, rows, |lease| {
+    for visited in 0..=PAGE_PREFIXES_MAX {
+        let Some(prefix) = prefixes.next(permit, scope, after, finished.as_ref())? else {
+            break;
+        };
+
+        let after = after.filter(|after| after.starts_with(&prefix));
+        let rows = limit.saturating_sub(leases.len());
+        next = if rows == 0 || visited == PAGE_PREFIXES_MAX {
+            Some(prefix.clone())
+        } else {
+            walk(permit, &prefix, scope, after, rows, |lease| {
                 leases.push(lease)
-            })?,
+            })?
         };
         if next.is_some() {
             break;
         }
+
+        finished = Some(prefix);
     }
 
     Ok(LeasePage { leases, next })

@@ -14,8 +14,10 @@ mod entry;
 mod error;
 mod grant;
 mod info;
+mod irrevocable;
 mod list;
 mod list_prefixes;
+mod location;
 mod lookup;
 mod payload;
 mod pending_revocation;
@@ -32,14 +34,15 @@ pub(crate) use cleanup::{Termination, delete_batch_token_leases, delete_token_le
 pub use error::{LeaseError, LeasePrecondition};
 pub use grant::{GrantRequest, GrantedLease, grant};
 pub use info::LeaseInfo;
+pub use irrevocable::{Irrevocable, IrrevocablePage, list_irrevocable};
 pub use list::{CountBy, LeaseCountGroup, LeaseCountPage, LeasePage, count, list, list_children};
+pub use location::select_namespace;
 pub use lookup::lookup;
 pub use payload::payload;
 pub(crate) use payload::{find_payload, is_readable};
-pub use pending_revocation::{Irrevocable, IrrevocablePage, list_irrevocable};
 pub use renew::{RenewedLease, renew};
-pub(crate) use revoke::write_prefix_tombstone;
-pub use revoke::{revoke, revoke_prefix};
+pub use revoke::{key_of_lease, prefix_warning, revoke, revoke_prefix};
+pub(crate) use revoke::{revoke_namespace, write_prefix_tombstone};
 
 #[cfg(test)]
 mod tests;

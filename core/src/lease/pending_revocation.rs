@@ -4,45 +4,26 @@
 
 use std::collections::BTreeMap;
 
-use super::{LeaseError, LeaseInfo, ListLeases, entry::validate_including_issuing};
+use super::{
+    LeaseError, LeaseInfo, ListLeases,
+    entry::validate_including_issuing,
+    location::{LeaseLocation, locate},
+};
 use crate::{
     barrier::{NameChain, TokenHash},
-    state::{
-        CredentialQueue, CredentialRecord, Credentials, Leases, QueuedCredential, RevocationStage,
-        Row, key_of, range_of, successor,
-    },
-    token::{Context, Permit, TokenEntry},
-    types::{DisplayName, LeaseId, Ttl, limits::PAGE_ROWS_MAX},
+    state::{CredentialRecord, Credentials, Leases, key_of, range_of, successor},
+    token::{Action, Context, Permit, TokenEntry},
+    types::{DisplayName, LeaseId, Ttl},
 };
-
-/// A credential that the external system repeatedly failed to revoke.
-#[derive(Clone, Debug)]
-pub struct Irrevocable {
-    /// The credential's lease.
-    pub info: LeaseInfo,
-    /// Accessor of the mount that issued it.
-    pub mount: String,
-    /// Error from the last revocation attempt.
-    pub problem: String,
-}
-
-/// A page of irrevocable leases.
-#[derive(Clone, Debug, Default)]
-pub struct IrrevocablePage {
-    /// The leases on this page.
-    pub leases: Vec<Irrevocable>,
-    /// Cursor for the next page, or `None` on the last page.
-    pub next: Option<QueuedCredential>,
-}
 
 /// Returns the lease if it has terminated, its credential is not yet revoked, and the caller may
 /// manage it.
-pub(super) fn find<A>(
+pub(super) fn find<A: Action>(
     permit: &Permit<'_, A>,
     id: &LeaseId,
 ) -> Result<Option<LeaseInfo>, LeaseError> {
     let context = permit.context;
-    let key = context.view.name_chain(id.segments());
+    let LeaseLocation { key, has_sudo } = locate(permit, id)?;
     let Some(row) = context.view.get::<Credentials>(&key)? else {
         return Ok(None);
     };
@@ -51,7 +32,7 @@ pub(super) fn find<A>(
     let is_own =
         row.value.token == *caller.hash() && caller.created_revision() < row.create_revision;
     let is_visible =
-        (permit.has_sudo() || is_own) && has_terminated(context, &row.key, &mut BTreeMap::new())?;
+        (has_sudo || is_own) && has_terminated(context, &row.key, &mut BTreeMap::new())?;
     Ok(is_visible.then(|| lease_info(row.value)))
 }
 
@@ -68,7 +49,7 @@ fn has_terminated(
     }
 }
 
-fn lease_info(record: CredentialRecord) -> LeaseInfo {
+pub(super) fn lease_info(record: CredentialRecord) -> LeaseInfo {
     LeaseInfo {
         id: record.lease,
         payload: None,
@@ -110,61 +91,4 @@ pub(super) fn list_page(
         }
     }
     Ok((found, last))
-}
-
-/// Returns a page of irrevocable leases, starting after `after`.
-///
-/// # Errors
-/// Fails if the state cannot be read.
-pub fn list_irrevocable(
-    permit: &Permit<'_, ListLeases>,
-    after: Option<&QueuedCredential>,
-    limit: usize,
-) -> Result<IrrevocablePage, LeaseError> {
-    let context = permit.context;
-    let view = permit.context.view;
-    let limit = limit.clamp(1, PAGE_ROWS_MAX);
-    let mounts = context.cache.mounts.singleton(view)?;
-
-    let (mut start, end) = range_of::<CredentialQueue>(&[]);
-    if let Some(after) = after {
-        start = successor(&key_of::<CredentialQueue>(after));
-    }
-
-    let mut page = IrrevocablePage::default();
-    // The queue is ordered by connection and then by stage, so other stages can be skipped.
-    while page.leases.len() < limit {
-        let first = view.peek_keys::<CredentialQueue>((start, end.clone()), 1)?;
-        let Some((queued, _)) = first.into_iter().next() else {
-            page.next = None;
-            break;
-        };
-
-        let (irrevocable_start, _) =
-            CredentialQueue::stage_range(&queued.connection, RevocationStage::Irrevocable);
-        start = match queued.stage {
-            // Skip ahead to this connection's irrevocable rows, if it has any.
-            RevocationStage::Revoked | RevocationStage::Expired => irrevocable_start,
-            // The last stage: skip to the next connection.
-            RevocationStage::Live => CredentialQueue::connection_range(&queued.connection).1,
-            RevocationStage::Irrevocable => {
-                if let Some(Row { value, .. }) = view.peek_row::<Credentials>(&queued.lease)? {
-                    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-                    let mount = mounts.find(|mount| mount.id == value.mount);
-                    let problem = value.last_failure.as_ref();
-                    page.leases.push(Irrevocable {
-                        mount: mount.map_or_else(String::new, |mount| mount.accessor.clone()),
-                        problem: problem.map_or_else(String::new, |(problem, _)| problem.clone()),
-                        info: lease_info(value),
-                    });
-                }
-
-                let after_row = successor(&key_of::<CredentialQueue>(&queued));
-                page.next = Some(queued);
-                after_row
-            }
-        };
-    }
-
-    Ok(page)
 }

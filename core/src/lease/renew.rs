@@ -49,7 +49,11 @@ pub fn renew<E: From<LeaseError>>(
                 None => issued,
             };
 
-            credential::renewal_ttls(context, leased.mount, role).map_err(LeaseError::from)?
+            context
+                .in_namespace(&record.namespace, |context| {
+                    credential::renewal_ttls(context, leased.mount, role)
+                })
+                .map_err(LeaseError::from)?
         }
     };
 

@@ -4,17 +4,20 @@
 use super::{
     LeaseError, LeasePrecondition, RevokeLease, RevokePrefix,
     cleanup::{Termination, remove},
+    credential::any_under_prefix,
     entry::resolve,
+    location::locate,
     pending_revocation, token_lease,
 };
 use crate::{
     barrier::NameChain,
+    namespace,
     random::Random,
     state::{
         Event, EventKind, EventSubject, Leases, LeasesByToken, PrefixTombstones, Txn, range_of,
     },
     token::{self, Context, ErrorKind, MissingPrivilege, Permit, Plan, TokenError},
-    types::{Path, limits::LEASES_REVOKED_AT_ONCE_MAX},
+    types::{LeaseId, Path, limits::LEASES_REVOKED_AT_ONCE_MAX},
 };
 
 /// Revokes a lease. Also accepts a terminated lease whose external credential is not yet revoked,
@@ -34,7 +37,7 @@ pub fn revoke(
             pending_revocation::find(permit, id)?.ok_or(error)?;
             // The terminated lease's row may not have been deleted yet. Deleting it now queues its
             // credential for revocation.
-            view.get::<Leases>(&view.name_chain(id.segments()))?
+            view.get::<Leases>(&key_of_lease(permit)?)?
         }
         lease => Some(lease?.row),
     };
@@ -46,6 +49,14 @@ pub fn revoke(
     }
 
     Ok(Plan { txn, response: () })
+}
+
+/// Returns the key of the lease to revoke, and of its credential.
+///
+/// # Errors
+/// The caller cannot reach the lease's namespace.
+pub fn key_of_lease(permit: &Permit<'_, RevokeLease>) -> Result<NameChain, LeaseError> {
+    Ok(locate(permit, &permit.action.0)?.key)
 }
 
 /// Revokes a token by its lease ID.
@@ -72,6 +83,8 @@ pub fn revoke_prefix(
     permit: &Permit<'_, RevokePrefix>,
     random: &mut dyn Random,
 ) -> Result<Plan<()>, LeaseError> {
+    check_prefix(permit)?;
+
     if permit.has_sudo() {
         return Ok(write_prefix_tombstone(
             permit.context,
@@ -90,6 +103,67 @@ pub fn revoke_prefix(
         .name_chain(permit.action.prefix().segments());
     revoke_caller_leases(permit, &mut txn, &prefix)?;
     Ok(Plan { txn, response: () })
+}
+
+/// Rejects a prefix that is meant for another namespace, and would revoke nothing in this one.
+fn check_prefix(permit: &Permit<'_, RevokePrefix>) -> Result<(), LeaseError> {
+    let Some(warning) = prefix_warning(permit)? else {
+        return Ok(());
+    };
+
+    // Clients choose the paths of their own leases, which must remain revocable.
+    let view = permit.context.view;
+    let chain = view.name_chain(permit.action.prefix().segments());
+    let first = view.peek_keys::<Leases>(range_of::<Leases>(chain.as_bytes()), 1)?;
+    if first.is_empty() && !any_under_prefix(view, &chain)? {
+        return Err(LeaseError::argument("prefix", warning));
+    }
+
+    Ok(())
+}
+
+/// Returns a warning if the prefix starts with a child namespace, or is another namespace's lease ID.
+///
+/// # Errors
+/// Fails if storage cannot be read.
+pub fn prefix_warning(
+    permit: &Permit<'_, RevokePrefix>,
+) -> Result<Option<&'static str>, LeaseError> {
+    const WARNING: &str = "the leases of another namespace are not revoked; send the request to that \
+                           namespace, with a prefix that is relative to it";
+
+    let context = permit.context;
+    let prefix = permit.action.prefix();
+
+    let suffix = LeaseId::parse(prefix.as_str()).map(|id| id.namespace());
+    if suffix.is_ok_and(|id| !id.is_root() && id != context.namespace().id()) {
+        return Ok(Some(WARNING));
+    }
+
+    let name = prefix.segments().next().unwrap_or_default();
+    if namespace::child(context, name)?.is_none() {
+        return Ok(None);
+    }
+
+    // Any other caller must not learn that the child exists.
+    let is_concerned = permit.has_sudo()
+        || permit
+            .caller
+            .entry()
+            .acl(context)?
+            .allows_any_under(&format!("{name}/"));
+    Ok(is_concerned.then_some(WARNING))
+}
+
+/// Revokes all tokens and leases of the context's namespace, which must not be the root.
+pub(crate) fn revoke_namespace(
+    context: Context<'_>,
+    txn: &mut Txn,
+    random: &mut dyn Random,
+) -> Result<(), TokenError> {
+    let chain = context.namespace().chain();
+    txn.insert::<PrefixTombstones>(context.view.barrier(), &chain, &context.now, random)?;
+    token::revoke_path(context, txn, &chain, random)
 }
 
 /// Revokes all leases under a prefix with one tombstone.

@@ -22,7 +22,7 @@ pub(super) fn resolve<A: Action>(
 ) -> Result<TokenEntry, LeaseError> {
     let context = permit.context;
     let Some(row) = find_row(permit, id)? else {
-        return Err(LeaseError::not_found(permit));
+        return Err(LeaseError::not_found(permit, id));
     };
     let caller = &permit.caller;
     if row.value == *caller.entry().hash() {
@@ -32,7 +32,7 @@ pub(super) fn resolve<A: Action>(
     let token = find_by_hash(context, &row.value)?;
     token
         .filter(|token| permit.has_sudo() && is_indexed_at(permit, token, &row.key))
-        .ok_or_else(|| LeaseError::not_found(permit))
+        .ok_or_else(|| LeaseError::not_found(permit, id))
 }
 
 /// Returns the index row of a lease ID. With `sudo`, its username can have any case, as in the

@@ -13,6 +13,9 @@ pub struct WriteRateLimit {
     pub name: Path,
     /// The path that the quota applies to.
     pub path: String,
+    /// Whether a quota on a namespace also covers its descendants. With `None`, an update that has the
+    /// same path keeps the value.
+    pub inheritable: Option<bool>,
     /// The maximum number of requests per client in each interval.
     pub rate: u64,
     /// The length of an interval.
@@ -41,6 +44,9 @@ pub struct WriteLeaseCount {
     pub name: Path,
     /// The path that the quota applies to.
     pub path: String,
+    /// Whether a quota on a namespace also covers its descendants. With `None`, an update that has the
+    /// same path keeps the value.
+    pub inheritable: Option<bool>,
     /// The maximum number of leases and tokens.
     pub max: u64,
 }

@@ -10,15 +10,17 @@
 //! never let the quota be exceeded. Grants under one quota therefore conflict with each other, but
 //! not with removals.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
+use super::coverage::CountedRecord;
 use crate::{
     barrier::{BarrierError, NameChain, TokenHash},
     random::Random,
     state::{
-        CountedPath, Credentials, LeaseQuotaCreations, LeaseQuotaRecord, LeaseQuotaRemovalRecord,
-        LeaseQuotaRemovals, LeaseQuotas, QuotaScan, ReadError, Row, TokenRecord, Tokens, Txn, View,
-        strip_table_prefix,
+        CountedPath, Credentials, LeaseQuotaCreations, LeaseQuotaRemovalRecord, LeaseQuotaRemovals,
+        QuotaScan, ReadError, Row, TokenRecord, Tokens, Txn, View, strip_table_prefix,
     },
     token::Context,
     types::Path,
@@ -78,27 +80,28 @@ pub(crate) fn admit_lease(
     context: Context<'_>,
     txn: &mut Txn,
     key: &NameChain,
+    path: &Path,
 ) -> Result<(), LeaseCountError> {
-    admit(context, txn, key, None)
+    admit(context, txn, || {
+        let location = CountedPath::for_lease(context.namespace(), key, path);
+        CountedRecord::new(context.view.barrier(), location)
+    })
 }
 
+/// Calls `record` only if a quota exists.
 fn admit(
     context: Context<'_>,
     txn: &mut Txn,
-    key: &NameChain,
-    source_path: Option<&Path>,
+    record: impl FnOnce() -> CountedRecord,
 ) -> Result<(), LeaseCountError> {
     let view = context.view;
-    let Some(table) = context.cache.lease_quotas.singleton(view)? else {
+    let table = context.cache.lease_quotas.singleton(view)?;
+    let Some(table) = table.filter(|table| !table.quotas.is_empty()) else {
         return Ok(());
     };
 
     let mut admitted = Vec::new();
-    for quota in table
-        .quotas
-        .iter()
-        .filter(|quota| quota.covers(key, source_path))
-    {
+    for quota in table.covering(&record()) {
         admitted.push(quota.id);
         let added = view.get::<LeaseQuotaCreations>(&quota.id)?;
         let removals = view.peek_row::<LeaseQuotaRemovals>(&quota.id)?;
@@ -123,10 +126,25 @@ pub(crate) fn admit_token(
     path: &str,
     lease: &NameChain,
 ) -> Result<(), LeaseCountError> {
-    match counted_path(path) {
-        Some(path) => admit(context, txn, &lease.parent(), Some(&path)),
-        None => Ok(()),
-    }
+    let Some(path) = counted_path(path) else {
+        return Ok(());
+    };
+
+    admit(context, txn, || {
+        let namespace = context.namespace();
+        if namespace.is_root() {
+            CountedRecord {
+                chain: lease.parent(),
+                depth: 0,
+                source_path: Some(path),
+            }
+        } else {
+            CountedRecord::new(
+                context.view.barrier(),
+                CountedPath::Path(namespace.clone(), path),
+            )
+        }
+    })
 }
 
 /// Returns a quota's current count. It is a lower bound until the initial scan finishes.
@@ -146,49 +164,42 @@ pub(super) fn live_count(
 /// # Errors
 /// Storage cannot be read, or a counter cannot be encrypted.
 pub fn update_lease_counts(
-    view: &View<'_>,
+    context: Context<'_>,
     txn: &mut Txn,
     random: &mut dyn Random,
 ) -> Result<(), LeaseCountError> {
-    let tally = std::mem::take(&mut txn.tally);
+    let mut tally = std::mem::take(&mut txn.tally);
     if tally.added.is_empty() && tally.removed.is_empty() {
         return Ok(());
     }
-    let Some(row) = view.get::<LeaseQuotas>(&())? else {
+
+    let view = context.view;
+    let Some(table) = context.cache.lease_quotas.singleton(view)? else {
         return Ok(());
     };
 
-    let barrier = view.barrier();
-    let removed: Vec<Removal> = tally
-        .removed
-        .into_iter()
-        .map(|(key, removed)| {
-            let (chain, source_path) = match removed.location {
-                CountedPath::Chain(chain) => (chain, None),
-                CountedPath::Path(namespace, path) => {
-                    (barrier.name_chain(&namespace, path.segments()), Some(path))
-                }
-            };
-            Removal {
-                key,
-                chain,
-                source_path,
-                created: removed.created,
-            }
-        })
-        .collect();
-
-    for quota in &row.value.quotas {
-        let added = tally.added.iter().filter(|id| **id == quota.id);
-        let added = added.count() as u64;
-        if added > 0
-            && let Some(mut counter) = view.get::<LeaseQuotaCreations>(&quota.id)?
+    tally.added.sort_unstable();
+    for added in tally.added.chunk_by(u64::eq) {
+        if let Some(id) = added.first()
+            && let Some(mut counter) = view.get::<LeaseQuotaCreations>(id)?
         {
-            counter.value = counter.value.saturating_add(added);
-            txn.update::<LeaseQuotaCreations>(barrier, &counter, random)?;
+            counter.value = counter.value.saturating_add(added.len() as u64);
+            txn.update::<LeaseQuotaCreations>(view.barrier(), &counter, random)?;
         }
+    }
 
-        count_removals(view, txn, quota, &removed, random)?;
+    let mut removals = BTreeMap::<u64, Vec<Removal>>::new();
+    for (key, removed) in tally.removed {
+        for quota in table.covering(&CountedRecord::new(view.barrier(), removed.location)) {
+            removals.entry(quota.id).or_default().push(Removal {
+                key: key.clone(),
+                created: removed.created,
+            });
+        }
+    }
+
+    for (id, removed) in removals {
+        count_removals(view, txn, id, &removed, random)?;
     }
 
     Ok(())
@@ -197,33 +208,23 @@ pub fn update_lease_counts(
 /// A removed lease, credential or token.
 struct Removal {
     key: Bytes,
-    chain: NameChain,
-    /// Present for a token.
-    source_path: Option<Path>,
     created: u64,
 }
 
-/// Adds the removed records that `quota` covers to its removal counter.
+/// Adds removed records to the removal counter of a quota that covers them.
 fn count_removals(
     view: &View<'_>,
     txn: &mut Txn,
-    quota: &LeaseQuotaRecord,
+    quota_id: u64,
     removed: &[Removal],
     random: &mut dyn Random,
 ) -> Result<(), LeaseCountError> {
-    let mut covered = removed
-        .iter()
-        .filter(|removal| quota.covers(&removal.chain, removal.source_path.as_ref()))
-        .peekable();
-    if covered.peek().is_none() {
-        return Ok(());
-    }
-    let Some(mut counter) = view.get::<LeaseQuotaRemovals>(&quota.id)? else {
+    let Some(mut counter) = view.get::<LeaseQuotaRemovals>(&quota_id)? else {
         return Ok(());
     };
 
     let mut removals = 0;
-    for Removal { key, created, .. } in covered {
+    for Removal { key, created } in removed {
         // If another transaction removes the record first, that transaction counts the removal, and
         // this one fails its conflict check.
         view.depend_on_key(key);

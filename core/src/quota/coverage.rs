@@ -4,20 +4,58 @@
 
 use super::{QuotaPath, path::is_within};
 use crate::{
-    barrier::NameChain,
+    barrier::{Barrier, NameChain},
     cluster_version::{self, ClusterVersion},
     mount::mount_for_path,
+    namespace,
     policy::NameInPath,
-    state::{LeaseQuotaRecord, ReadError, TokenLeases, range_of},
+    state::{CountedPath, LeaseQuotaRecord, ReadError, TokenLeases, range_of},
     token::{self, Context},
-    types::Path,
+    types::{Namespace, Path},
 };
 
+/// A lease, credential or token, in the form that quotas are matched against.
+pub(super) struct CountedRecord {
+    /// The hashes of its full path, in the root namespace.
+    pub chain: NameChain,
+    /// The number of those segments that name its namespace.
+    pub depth: usize,
+    /// The source path of a token in the root. Elsewhere, usernames are always in lower case.
+    pub source_path: Option<Path>,
+}
+
+impl CountedRecord {
+    pub(super) fn new(barrier: &Barrier, location: CountedPath) -> Self {
+        match location {
+            CountedPath::Chain(chain) => Self {
+                chain,
+                depth: 0,
+                source_path: None,
+            },
+            CountedPath::Path(namespace, path) => Self {
+                chain: full_chain(barrier, &namespace, path.as_str()),
+                depth: namespace.depth(),
+                source_path: namespace.is_root().then_some(path),
+            },
+        }
+    }
+}
+
+/// Hashes a namespace's path and a path in it as one path of the root.
+fn full_chain(barrier: &Barrier, namespace: &Namespace, path: &str) -> NameChain {
+    let segments = namespace
+        .path()
+        .split_terminator('/')
+        .chain(path.split_terminator('/'));
+    barrier.name_chain(&Namespace::ROOT, segments)
+}
+
 impl LeaseQuotaRecord {
-    /// Returns whether the quota counts a record under `chain`. Only a token has a source path.
-    pub(super) fn covers(&self, chain: &NameChain, source_path: Option<&Path>) -> bool {
-        let Some((segment, path)) = self.username_segment.zip(source_path) else {
-            return chain.starts_with(&self.chain);
+    /// Returns whether the quota counts a record.
+    pub(super) fn covers(&self, record: &CountedRecord) -> bool {
+        let Some((segment, path)) = self.username_segment.zip(record.source_path.as_ref()) else {
+            return record.chain.starts_with(&self.chain)
+                && (self.inheritable || self.chain.names().count() >= record.depth);
         };
 
         let name = NameInPath {
@@ -105,14 +143,20 @@ impl<'a> Coverage<'a> {
 /// Returns the chain of the lease IDs that a quota covers. They have a username in lower case,
 /// except that an LDAP name keeps the spelling of its alias before cluster version 7.
 fn covered_chain(context: Context<'_>, path: &QuotaPath) -> Result<NameChain, ReadError> {
-    let view = context.view;
-    let text = path.normalized();
+    let (tenant, local) = namespace::split(context, path.normalized())?;
+    let namespace = tenant.map_or(Namespace::ROOT, |record| record.namespace.clone());
+    let local = context.in_namespace(&namespace, |context| normalize_name(context, local))?;
+
+    Ok(full_chain(context.view.barrier(), &namespace, &local))
+}
+
+fn normalize_name(context: Context<'_>, text: &str) -> Result<String, ReadError> {
     if let Ok(parsed) = Path::parse(text)
         && (cluster_version::is_at_least(context.view, ClusterVersion::V7)
             || mount_for_path(context, &parsed)?.is_some_and(|mount| mount.backend == "userpass"))
         && let Some(name) = NameInPath::find(context, text)?
     {
-        return Ok(view.name_chain(name.normalize(text).split('/')));
+        return Ok(name.normalize(text));
     }
-    Ok(view.name_chain(path.segments()))
+    Ok(text.to_owned())
 }

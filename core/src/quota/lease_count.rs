@@ -2,18 +2,24 @@
 
 use super::{
     DeleteLeaseCount, ListLeaseCounts, QuotaError, QuotaPath, ReadLeaseCount, WriteLeaseCount,
+    capacity::{check_count, check_size},
     count::live_count,
     coverage::Coverage,
+    initial_scan::{first_key, key_prefixes},
+    namespaces::inheritance,
     rate_limit::{check_name, paginate},
 };
 use crate::{
     random::Random,
     state::{
         LeaseQuotaCreations, LeaseQuotaRecord, LeaseQuotaRemovalRecord, LeaseQuotaRemovals,
-        LeaseQuotas, LeaseQuotasRecord, Leases, QuotaScan, ReadError, Row, Txn, View, range_of,
+        LeaseQuotas, LeaseQuotasRecord, Leases, QuotaScan, ReadError, Row, Txn, View,
     },
     token::{Permit, Plan},
-    types::{Path, limits::LEASE_QUOTAS_MAX},
+    types::{
+        Path,
+        limits::{LEASE_QUOTAS_MAX, LEASE_QUOTAS_V7_MAX},
+    },
 };
 
 /// A lease count quota and its current count.
@@ -58,7 +64,7 @@ pub(super) fn store_quotas(
 }
 
 /// Creates or updates a quota. The response is whether existing records still have to be counted.
-/// Changing the path restarts the count; changing only the maximum does not, unless a quota from
+/// Changing the path or `inheritable` restarts the count; changing only the maximum does not, unless a quota from
 /// before cluster version 8 has missed tokens in another spelling of a username.
 ///
 /// # Errors
@@ -86,28 +92,34 @@ pub fn write_lease_count(
         .quotas
         .iter()
         .filter(|quota| quota.name != action.name);
-    let is_unmoved = record
+    let unmoved = record
         .quotas
         .iter()
-        .any(|quota| quota.name == action.name && quota.path.is_same(&path));
-    if !is_unmoved && others.clone().any(|quota| coverage.has_same_path(quota)) {
+        .find(|quota| quota.name == action.name && quota.path.is_same(&path));
+    if unmoved.is_none() && others.clone().any(|quota| coverage.has_same_path(quota)) {
         return Err(QuotaError::argument(
             "path",
             "another lease count quota already has this path",
         ));
     }
-    if others.count() >= LEASE_QUOTAS_MAX {
-        let problem =
-            format!("the limit of {LEASE_QUOTAS_MAX} lease count quotas has been reached");
-        return Err(QuotaError::argument("name", problem));
-    }
+    check_count(
+        view,
+        "lease count quotas",
+        others.count(),
+        (LEASE_QUOTAS_V7_MAX, LEASE_QUOTAS_MAX),
+    )?;
+
+    let requested = action
+        .inheritable
+        .or(unmoved.map(|quota| quota.inheritable));
+    let inheritable = inheritance(view, &path, requested);
 
     let existing = record
         .quotas
         .iter_mut()
         .find(|quota| quota.name == action.name);
     let counting = match existing {
-        Some(quota) if coverage.keeps_count(quota)? => {
+        Some(quota) if quota.inheritable == inheritable && coverage.keeps_count(quota)? => {
             quota.username_segment = coverage.username_segment;
             (quota.max, quota.path) = (action.max, path);
             quota.counting
@@ -123,13 +135,14 @@ pub fn write_lease_count(
                 chain: coverage.chain,
                 username_segment: coverage.username_segment,
                 path,
+                inheritable,
                 max: action.max,
                 id: record.next_id,
                 counting: true,
             };
             record.next_id += 1;
 
-            let (start, _) = range_of::<Leases>(quota.chain.as_bytes());
+            let start = first_key::<Leases>(&key_prefixes(permit.context(), &quota)?);
             let removals = LeaseQuotaRemovalRecord {
                 found: 0,
                 removed: 0,
@@ -145,6 +158,7 @@ pub fn write_lease_count(
     record
         .quotas
         .sort_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
+    check_size::<LeaseQuotas>(record)?;
     store_quotas(view, &mut txn, &row, random)?;
 
     Ok(Plan {
@@ -153,7 +167,7 @@ pub fn write_lease_count(
     })
 }
 
-fn delete_counters(txn: &mut Txn, id: u64) {
+pub(super) fn delete_counters(txn: &mut Txn, id: u64) {
     txn.delete::<LeaseQuotaCreations>(&id);
     txn.delete::<LeaseQuotaRemovals>(&id);
 }

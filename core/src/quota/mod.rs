@@ -6,11 +6,14 @@
 //! them.
 
 mod action;
+mod capacity;
 mod count;
 mod coverage;
 mod error;
+mod index;
 mod initial_scan;
 mod lease_count;
+mod namespaces;
 mod path;
 mod rate;
 mod rate_limit;
@@ -22,11 +25,14 @@ pub use action::{
 pub use count::{LeaseCountError, LeaseQuotaExceeded, update_lease_counts};
 pub(crate) use count::{admit_lease, admit_token, tally_token_removal};
 pub use error::QuotaError;
+pub(crate) use index::QuotaIndex;
 pub use initial_scan::count_existing;
 pub use lease_count::{
     LeaseCount, LeaseCountPage, delete_lease_count, lease_count_usage, list_lease_counts,
     read_lease_count, write_lease_count,
 };
+pub(crate) use namespaces::delete_for_namespace;
+pub use namespaces::inheritance_warnings;
 pub use path::QuotaPath;
 pub use rate::{RateDecision, RateRule, RateRules, RateWindow};
 pub use rate_limit::{

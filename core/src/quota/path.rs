@@ -56,6 +56,16 @@ impl QuotaPath {
         self.path.as_ref().map_or("", Path::as_str)
     }
 
+    /// Returns whether the path is the root namespace. Only such a quota is inheritable by default.
+    pub fn is_global(&self) -> bool {
+        self.path.is_none()
+    }
+
+    /// Returns `inheritable`, unless it is the default for this path.
+    pub fn unless_default(&self, inheritable: bool) -> Option<bool> {
+        (inheritable != self.is_global()).then_some(inheritable)
+    }
+
     /// Returns whether the quota applies to `path`.
     pub fn covers(&self, path: &str) -> bool {
         is_within(path, self.normalized())

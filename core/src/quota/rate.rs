@@ -1,7 +1,10 @@
 //! Fixed-window rate limiting: finds the limit for a path and checks a client's usage against it.
 //! Times are milliseconds on any monotonic clock.
 
-use std::collections::BTreeMap;
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use super::{QuotaPath, path::is_within};
 use crate::{
@@ -14,6 +17,8 @@ use crate::{
 pub struct RateRules {
     /// Keyed by normalized path.
     rules: BTreeMap<String, RateRule>,
+    /// The IDs of the limits that cover descendant namespaces.
+    inheritable: BTreeSet<u64>,
     exempt: Vec<QuotaPath>,
     /// Whether a limit or an exemption may have a case-insensitive name that is not in lower case.
     has_capitals: bool,
@@ -44,6 +49,12 @@ pub(super) fn effective_exemptions(stored: &[QuotaPath]) -> Vec<QuotaPath> {
         .collect()
 }
 
+/// Returns whether a quota's path can have such a name, whichever of its segments are namespaces.
+fn may_have_capitalized_name(path: &str) -> bool {
+    std::iter::successors(Some(path), |path| Some(path.split_once('/')?.1))
+        .any(|local| NameInPath::is_possible(local) && has_capitals(local))
+}
+
 impl RateRules {
     /// Builds the index from the stored record.
     pub fn new(record: &RateLimitsRecord) -> Self {
@@ -65,7 +76,13 @@ impl RateRules {
             .map(QuotaPath::normalized);
 
         Self {
-            has_capitals: paths.any(|path| NameInPath::is_possible(path) && has_capitals(path)),
+            has_capitals: paths.any(may_have_capitalized_name),
+            inheritable: record
+                .limits
+                .iter()
+                .filter(|limit| limit.inheritable)
+                .map(|limit| limit.id)
+                .collect(),
             rules: rules.collect(),
             exempt: effective_exemptions(&record.exempt),
             headers: record.headers,
@@ -86,11 +103,22 @@ impl RateRules {
 
     /// Like [`Self::rule`], for a path with a case-insensitive name. Of several limits on that name,
     /// the one with the lowest rate applies.
-    pub fn rule_for_name(&self, path: &str, name: NameInPath) -> Option<&RateRule> {
-        let path = name.normalize(path);
+    pub fn rule_for_name(
+        &self,
+        namespace: &str,
+        local: &str,
+        name: NameInPath,
+    ) -> Option<&RateRule> {
+        let local = name.normalize(local);
         if !self.has_capitals {
-            return self.rule(&path);
+            return self.rule(namespace, &local);
         }
+
+        let path = [namespace, &local].concat();
+        let name = NameInPath {
+            segment: name.segment + namespace.matches('/').count(),
+            ..name
+        };
 
         let covered_length = |quota: &str| {
             let quota = name.normalize(quota);
@@ -104,26 +132,37 @@ impl RateRules {
             return None;
         }
 
+        let before_name: String = path.split_inclusive('/').take(name.segment).collect();
         let covering = self
             .rules
-            .iter()
+            .range(before_name.clone()..)
+            .take_while(|(quota, _)| quota.starts_with(&before_name))
             .filter_map(|(quota, rule)| Some((covered_length(quota)?, rule)));
         let spacing =
             |rule: &RateRule| (u128::from(rule.interval_ms) << 32) / u128::from(rule.rate.max(1));
         covering
             .max_by_key(|(length, rule)| (*length, spacing(rule)))
             .map(|(_, rule)| rule)
+            .or_else(|| self.rule(namespace, &local))
     }
 
-    /// Returns the limit with the longest path that covers `path`. Only that limit applies. Returns
-    /// `None` if there is none or the path is exempt.
-    pub fn rule(&self, path: &str) -> Option<&RateRule> {
-        if self.rules.is_empty() || self.exempt.iter().any(|exempt| exempt.covers(path)) {
+    /// Returns the limit with the longest path that covers `local` in a namespace, whose path is empty or
+    /// ends in a slash. Only that limit applies. Returns `None` if there is none or the path is exempt.
+    pub fn rule(&self, namespace: &str, local: &str) -> Option<&RateRule> {
+        let path = match namespace {
+            "" => Cow::Borrowed(local),
+            _ => Cow::Owned([namespace, local].concat()),
+        };
+        if self.rules.is_empty() || self.exempt.iter().any(|exempt| exempt.covers(&path)) {
             return None;
         }
+
         let mut prefix = path.trim_end_matches('/');
         loop {
-            if let Some(rule) = self.rules.get(prefix) {
+            let is_ancestor = prefix.len() + 1 < namespace.len();
+            if let Some(rule) = self.rules.get(prefix)
+                && (!is_ancestor || self.inheritable.contains(&rule.id))
+            {
                 return Some(rule);
             }
             prefix = match prefix.rsplit_once('/') {

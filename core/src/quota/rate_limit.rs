@@ -3,6 +3,8 @@
 use super::{
     DeleteRateLimit, ListRateLimits, QuotaError, QuotaPath, ReadQuotaConfig, ReadRateLimit,
     WriteQuotaConfig, WriteRateLimit,
+    capacity::{check_count, check_size},
+    namespaces::inheritance,
 };
 use crate::{
     random::Random,
@@ -12,6 +14,7 @@ use crate::{
         Path, Ttl, TtlRequest,
         limits::{
             PAGE_ROWS_MAX, RATE_EXEMPT_PATHS_MAX, RATE_INTERVAL_SECONDS_MAX, RATE_LIMITS_MAX,
+            RATE_LIMITS_V7_MAX,
         },
     },
 };
@@ -28,7 +31,7 @@ pub struct RateLimitPage {
     pub next: Option<Path>,
 }
 
-fn load_rate_limits(view: &View<'_>) -> Result<Row<RateLimits>, QuotaError> {
+pub(super) fn load_rate_limits(view: &View<'_>) -> Result<Row<RateLimits>, QuotaError> {
     Ok(view.get::<RateLimits>(&())?.unwrap_or(Row {
         key: (),
         value: RateLimitsRecord::default(),
@@ -37,7 +40,7 @@ fn load_rate_limits(view: &View<'_>) -> Result<Row<RateLimits>, QuotaError> {
     }))
 }
 
-fn store_rate_limits(
+pub(super) fn store_rate_limits(
     view: &View<'_>,
     row: &Row<RateLimits>,
     random: &mut dyn Random,
@@ -105,13 +108,21 @@ pub fn write_rate_limit(
             "another rate limit already has this path",
         ));
     }
-    if others.count() >= RATE_LIMITS_MAX {
-        let problem = format!("the maximum of {RATE_LIMITS_MAX} rate limits has been reached");
-        return Err(QuotaError::argument("name", problem));
-    }
+    check_count(
+        view,
+        "rate limits",
+        others.count(),
+        (RATE_LIMITS_V7_MAX, RATE_LIMITS_MAX),
+    )?;
+
+    let unmoved = record.limits.iter().find(|limit| limit.path.is_same(&path));
+    let requested = action
+        .inheritable
+        .or(unmoved.map(|limit| limit.inheritable));
 
     let limit = RateLimitRecord {
         name: action.name.clone(),
+        inheritable: inheritance(view, &path, requested),
         path,
         rate,
         interval,
@@ -126,6 +137,7 @@ pub fn write_rate_limit(
         .limits
         .sort_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
 
+    check_size::<RateLimits>(record)?;
     store_rate_limits(view, &row, random)
 }
 

@@ -2,4 +2,5 @@
 //! sequence of operations, and each counter must match a full scan after every step.
 
 mod count;
+mod namespaces;
 mod rate;

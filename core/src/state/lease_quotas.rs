@@ -8,12 +8,18 @@
 //! The counters are in [`LeaseQuotaCreations`](super::LeaseQuotaCreations) and
 //! [`LeaseQuotaRemovals`](super::LeaseQuotaRemovals).
 
+use std::sync::OnceLock;
+
 use prost::Message;
 use tenure_proto::state as proto;
 use zeroize::Zeroizing;
 
 use super::table::{FORMAT, Table, known_format};
-use crate::{barrier::NameChain, quota::QuotaPath, types::Path};
+use crate::{
+    barrier::NameChain,
+    quota::{QuotaIndex, QuotaPath},
+    types::Path,
+};
 
 /// The table that holds all lease count quotas.
 pub enum LeaseQuotas {}
@@ -25,6 +31,8 @@ pub struct LeaseQuotasRecord {
     pub quotas: Vec<LeaseQuotaRecord>,
     /// The ID to assign to the next quota.
     pub next_id: u64,
+    /// Built on first use, after which `quotas` must not change. It is not stored.
+    pub(crate) index: OnceLock<QuotaIndex>,
 }
 
 /// A lease-count quota.
@@ -34,7 +42,9 @@ pub struct LeaseQuotaRecord {
     pub name: Path,
     /// The path that the quota covers.
     pub path: QuotaPath,
-    /// Hashes of the path's segments, which is the key prefix of the covered leases.
+    /// Whether a quota on a namespace also covers its descendants.
+    pub inheritable: bool,
+    /// Hashes of the path's segments in the root namespace, even if the path names another one.
     pub chain: NameChain,
     /// The index of the path segment at which a username starts, if the quota counts that user's
     /// tokens in every spelling. Otherwise it counts only those under `chain`.
@@ -70,6 +80,7 @@ impl Table for LeaseQuotas {
         let quotas = value.quotas.iter().map(|quota| proto::LeaseQuota {
             name: quota.name.as_str().into(),
             path: quota.path.as_str().into(),
+            inheritable: quota.path.unless_default(quota.inheritable),
             max_leases: quota.max,
             id: quota.id,
             counting: quota.counting,
@@ -89,9 +100,11 @@ impl Table for LeaseQuotas {
             .ok()
             .filter(|p| known_format(p.format))?;
         let quota = |quota: proto::LeaseQuota| {
+            let path = QuotaPath::parse(&quota.path).ok()?;
             Some(LeaseQuotaRecord {
                 name: Path::parse(&quota.name).ok()?,
-                path: QuotaPath::parse(&quota.path).ok()?,
+                inheritable: quota.inheritable.unwrap_or(path.is_global()),
+                path,
                 chain: NameChain::from_slice(&quota.chain)?,
                 username_segment: quota.username_segment,
                 max: quota.max_leases,
@@ -102,6 +115,7 @@ impl Table for LeaseQuotas {
         Some(LeaseQuotasRecord {
             quotas: plain.quotas.into_iter().map(quota).collect::<Option<_>>()?,
             next_id: plain.next_id,
+            index: OnceLock::new(),
         })
     }
 }

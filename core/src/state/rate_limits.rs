@@ -38,6 +38,8 @@ pub struct RateLimitRecord {
     pub name: Path,
     /// The path that the limit covers.
     pub path: QuotaPath,
+    /// Whether a quota on a namespace also covers its descendants.
+    pub inheritable: bool,
     /// Maximum number of requests per client and interval.
     pub rate: u32,
     /// Length of an interval.
@@ -66,6 +68,7 @@ impl Table for RateLimits {
         let limits = value.limits.iter().map(|limit| proto::RateLimit {
             name: limit.name.as_str().into(),
             path: limit.path.as_str().into(),
+            inheritable: limit.path.unless_default(limit.inheritable),
             rate: limit.rate.into(),
             interval_s: limit.interval.as_seconds(),
             block_interval_s: limit.block.map(Ttl::as_seconds),
@@ -89,9 +92,11 @@ impl Table for RateLimits {
 
         let limit = |limit: proto::RateLimit| {
             let block = limit.block_interval_s.map(Ttl::from_seconds).transpose();
+            let path = QuotaPath::parse(&limit.path).ok()?;
             Some(RateLimitRecord {
                 name: Path::parse(&limit.name).ok()?,
-                path: QuotaPath::parse(&limit.path).ok()?,
+                inheritable: limit.inheritable.unwrap_or(path.is_global()),
+                path,
                 // Treat a rate of 0 as corrupt, so that it cannot reject every request.
                 rate: u32::try_from(limit.rate).ok().filter(|rate| *rate > 0)?,
                 interval: Ttl::from_seconds(limit.interval_s).ok()?,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Credentials, Leases, Tokens, key_of};
+use super::{Credentials, Leases, Row, Tokens, key_of};
 use crate::{
     barrier::{NameChain, TokenHash},
     types::{Namespace, Path},
@@ -29,27 +29,44 @@ pub(crate) struct RemovedRecord {
 /// The path under which a record is counted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CountedPath {
+    /// The key of a lease in the root namespace.
     Chain(NameChain),
-    /// A plaintext path, which is hashed only if a quota exists.
+    /// A token's source path, or a tenant's lease path. It is hashed only if a quota exists.
     Path(Namespace, Path),
 }
 
+impl CountedPath {
+    /// Returns the location of the lease or credential that has this key and path.
+    pub(crate) fn for_lease(namespace: &Namespace, key: &NameChain, path: &Path) -> Self {
+        if namespace.is_root() {
+            Self::Chain(key.clone())
+        } else {
+            Self::Path(namespace.clone(), path.clone())
+        }
+    }
+}
+
 impl Tally {
-    /// Records the removal of a lease that was granted at revision `created`.
-    pub(crate) fn record_lease_removal(&mut self, key: &NameChain, created: u64) {
-        let location = CountedPath::Chain(key.clone());
-        self.removed
-            .insert(key_of::<Leases>(key), RemovedRecord { location, created });
+    /// Records the removal of a lease.
+    pub(crate) fn record_lease_removal(&mut self, row: &Row<Leases>) {
+        let record = RemovedRecord {
+            location: CountedPath::for_lease(&row.value.namespace, &row.key, row.value.id.path()),
+            created: row.create_revision,
+        };
+        self.removed.insert(key_of::<Leases>(&row.key), record);
     }
 
-    /// Records that an external service revoked a credential whose lease was granted at revision
-    /// `created`. The credential counts against quotas until then.
-    pub(crate) fn record_credential_removal(&mut self, key: &NameChain, created: u64) {
-        let location = CountedPath::Chain(key.clone());
-        self.removed.insert(
-            key_of::<Credentials>(key),
-            RemovedRecord { location, created },
-        );
+    /// Records that an external service revoked a credential, which counts against quotas until then.
+    pub(crate) fn record_credential_removal(&mut self, row: &Row<Credentials>) {
+        let record = RemovedRecord {
+            location: CountedPath::for_lease(
+                &row.value.namespace,
+                &row.key,
+                row.value.lease.path(),
+            ),
+            created: row.create_revision,
+        };
+        self.removed.insert(key_of::<Credentials>(&row.key), record);
     }
 
     /// Records the removal of a token that `path` issued at revision `created`.

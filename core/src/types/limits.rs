@@ -168,8 +168,10 @@ pub const LEASES_RENEWED_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of leases that one request scans to count them.
 pub const COUNT_ROWS_MAX: usize = 1_000;
 
-/// Maximum number of mounts in a cluster. They form one record, which each mount change rewrites.
+/// Maximum number of mounts in a namespace. They form one record, which each mount change rewrites.
 pub const MOUNTS_MAX: usize = 4_096;
+/// Maximum number of mounts in all namespaces together, without those of the root.
+pub const TENANT_MOUNTS_MAX: u64 = 32_768;
 /// Maximum size of the record that holds all mounts. It leaves room in a transaction for the other
 /// writes of a change.
 pub const MOUNT_TABLE_BYTES_MAX: usize = 1_536 << 10;
@@ -233,13 +235,20 @@ pub const CUBBYHOLE_SECRETS_MAX: usize = 256;
 pub const CUBBYHOLE_BYTES_MAX: usize = SECRET_DATA_BYTES_MAX;
 
 /// Maximum number of rate limits. They form one record, which every node keeps in memory.
-pub const RATE_LIMITS_MAX: usize = 256;
+pub const RATE_LIMITS_MAX: usize = 8192;
+/// The same limit before cluster version 8.
+pub const RATE_LIMITS_V7_MAX: usize = 256;
 /// Maximum interval and block duration of a rate limit. Per-client state is kept this long.
 pub const RATE_INTERVAL_SECONDS_MAX: u64 = 24 * 3600;
 /// Maximum number of paths that are exempt from rate limits.
 pub const RATE_EXEMPT_PATHS_MAX: usize = 64;
 /// Maximum number of lease count quotas. They form one record, which every grant reads.
-pub const LEASE_QUOTAS_MAX: usize = 64;
+pub const LEASE_QUOTAS_MAX: usize = 8192;
+/// The same limit before cluster version 8.
+pub const LEASE_QUOTAS_V7_MAX: usize = 64;
+/// Maximum stored size of all quotas of one type. Deleting a namespace rewrites both records and deletes
+/// counters, which must fit in one transaction.
+pub const QUOTAS_BYTES_MAX: usize = 640 << 10;
 
 /// Maximum page size of a listing.
 pub const PAGE_ROWS_MAX: usize = 500;

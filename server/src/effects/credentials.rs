@@ -142,7 +142,7 @@ pub async fn commit(state: &State, planner: TxnPlanner<'_>) -> Result<bool, Erro
     let committed = state.commit(Instant::now() + COMMIT_TIMEOUT, |pinned, view, keys| {
         let context = pinned.context(view, keys, &ttl, &(), None);
         let mut txn = planner(context, &mut SystemRandom)?;
-        quota::update_lease_counts(view, &mut txn, &mut SystemRandom)?;
+        quota::update_lease_counts(context, &mut txn, &mut SystemRandom)?;
         Ok(Some(txn).filter(|txn| !txn.is_empty()))
     });
     committed.await

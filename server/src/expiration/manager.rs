@@ -387,7 +387,7 @@ fn plan<'job>(
     let Some(mut step) = job.plan(context, shared, rows)? else {
         return Ok(None);
     };
-    quota::update_lease_counts(&view, &mut step.txn, &mut SystemRandom)?;
+    quota::update_lease_counts(context, &mut step.txn, &mut SystemRandom)?;
     // A step may pass over expired records without deleting them, as after a restore. Requests wait
     // for a later entry before they call those invalid, so it commits an empty one.
     let must_commit = !step.txn.is_empty() || view.pending_expiry().is_some();

@@ -1,6 +1,8 @@
 //! Exports the use of lease count quotas, from the counters that enforce them. The gauges carry
 //! each quota's name but never its path, and are dropped when the node seals.
 
+use std::collections::BTreeSet;
+
 use prometheus_client::metrics::{family::Family, gauge::Gauge};
 use tenure_core::{
     quota::{LeaseCount, lease_count_usage},
@@ -20,7 +22,7 @@ type NameLabel = [(&'static str, String); 1];
 pub(super) struct QuotaGauges {
     /// The revision that the gauges were read at.
     revision: Option<u64>,
-    exported: Vec<NameLabel>,
+    exported: BTreeSet<NameLabel>,
     used: Family<NameLabel, Gauge>,
     max: Family<NameLabel, Gauge>,
 }
@@ -65,9 +67,9 @@ impl QuotaGauges {
             let name = [("name", label_value(quota.name.as_str()))];
             self.used.get_or_create(&name).set(gauge_value(*count));
             self.max.get_or_create(&name).set(gauge_value(quota.max));
-            self.exported.push(name);
+            self.exported.insert(name);
         }
-        for name in previous.iter().filter(|name| !self.exported.contains(name)) {
+        for name in previous.difference(&self.exported) {
             self.used.remove(name);
             self.max.remove(name);
         }

@@ -6,15 +6,15 @@ use tenure_backends::{
     renew_credential,
 };
 use tenure_core::{
-    barrier::TokenHash,
+    barrier::{NameChain, TokenHash},
     lease::{
         self, GrantLease, GrantRequest, LeaseInfo, LookupLease, ReadPayload, RenewLease,
         RevokeLease, RevokePrefix,
         credential::{self, RevocationTarget},
     },
     state::Urgency,
-    token::Permit,
-    types::{Accessor, LeaseId, Path, Secret},
+    token::{Context, Permit},
+    types::{Accessor, LeaseId, Namespace, Path, Secret, TokenId},
 };
 use tenure_proto::v1;
 
@@ -27,6 +27,7 @@ use crate::{
 
 impl Call for v1::GrantLeaseRequest {
     const ACCESS: Access = Access::Write;
+    const IN_NAMESPACES: bool = true;
     type Action = GrantLease;
 
     fn action(&self) -> Result<GrantLease, Error> {
@@ -65,7 +66,22 @@ impl Call for v1::GrantLeaseRequest {
 
 impl Call for v1::LookupLeaseRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = LookupLease;
+
+    fn select_namespace(
+        &self,
+        context: Context<'_>,
+        token: Option<&TokenId>,
+    ) -> Result<Option<Namespace>, Error> {
+        self.action().map_or(Ok(None), |action| {
+            Ok(lease::select_namespace(context, token, &action.0, &action)?)
+        })
+    }
+
+    fn runs_in_closing_namespace(&self, _context: Context<'_>) -> bool {
+        true
+    }
 
     fn action(&self) -> Result<LookupLease, Error> {
         Ok(LookupLease(lease_id(&self.lease_id)?))
@@ -85,7 +101,18 @@ impl Call for v1::LookupLeaseRequest {
 
 impl Call for v1::ReadLeasePayloadRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = ReadPayload;
+
+    fn select_namespace(
+        &self,
+        context: Context<'_>,
+        token: Option<&TokenId>,
+    ) -> Result<Option<Namespace>, Error> {
+        self.action().map_or(Ok(None), |action| {
+            Ok(lease::select_namespace(context, token, &action.0, &action)?)
+        })
+    }
 
     fn action(&self) -> Result<ReadPayload, Error> {
         Ok(ReadPayload(lease_id(&self.lease_id)?))
@@ -106,7 +133,18 @@ impl Call for v1::ReadLeasePayloadRequest {
 impl Call for v1::RenewLeaseRequest {
     const ACCESS: Access = Access::Write;
     const URGENCY: Urgency = Urgency::Renewal;
+    const IN_NAMESPACES: bool = true;
     type Action = RenewLease;
+
+    fn select_namespace(
+        &self,
+        context: Context<'_>,
+        token: Option<&TokenId>,
+    ) -> Result<Option<Namespace>, Error> {
+        self.action().map_or(Ok(None), |action| {
+            Ok(lease::select_namespace(context, token, &action.0, &action)?)
+        })
+    }
 
     fn action(&self) -> Result<RenewLease, Error> {
         let increment = ttl("increment", self.increment.as_ref())?;
@@ -147,7 +185,22 @@ impl Call for v1::RenewLeaseRequest {
 impl Call for v1::RevokeLeaseRequest {
     const ACCESS: Access = Access::Write;
     const URGENCY: Urgency = Urgency::Revocation;
+    const IN_NAMESPACES: bool = true;
     type Action = RevokeLease;
+
+    fn select_namespace(
+        &self,
+        context: Context<'_>,
+        token: Option<&TokenId>,
+    ) -> Result<Option<Namespace>, Error> {
+        self.action().map_or(Ok(None), |action| {
+            Ok(lease::select_namespace(context, token, &action.0, &action)?)
+        })
+    }
+
+    fn runs_in_closing_namespace(&self, _context: Context<'_>) -> bool {
+        true
+    }
 
     fn action(&self) -> Result<RevokeLease, Error> {
         Ok(RevokeLease(lease_id(&self.lease_id)?))
@@ -162,7 +215,7 @@ impl Call for v1::RevokeLeaseRequest {
         let follow_up = if self.no_wait {
             None
         } else {
-            awaited_revocation(scope, permit.action().0.segments(), None, false)?
+            awaited_revocation(scope, lease::key_of_lease(permit)?, None, false)?
         };
 
         Ok(Planned::new(plan.txn, v1::RevokeLeaseResponse {}).with_follow_up(follow_up))
@@ -172,7 +225,12 @@ impl Call for v1::RevokeLeaseRequest {
 impl Call for v1::RevokePrefixRequest {
     const ACCESS: Access = Access::Write;
     const URGENCY: Urgency = Urgency::Revocation;
+    const IN_NAMESPACES: bool = true;
     type Action = RevokePrefix;
+
+    fn runs_in_closing_namespace(&self, _context: Context<'_>) -> bool {
+        true
+    }
 
     fn action(&self) -> Result<RevokePrefix, Error> {
         let prefix = parse_path("prefix", &self.prefix)?;
@@ -193,14 +251,22 @@ impl Call for v1::RevokePrefixRequest {
             // Without `sudo`, only the caller's own leases were revoked.
             let owner = (!permit.has_sudo()).then(|| *permit.caller().entry().hash());
             let path = permit.action().prefix().segments();
-            awaited_revocation(scope, path, owner, self.force)?
+            awaited_revocation(
+                scope,
+                scope.context.view.name_chain(path),
+                owner,
+                self.force,
+            )?
         } else {
             None
         };
 
+        let mut warnings = own_leases_warning(!permit.has_sudo(), "revoked");
+        warnings.extend(lease::prefix_warning(permit)?.map(str::to_owned));
+
         let response = v1::RevokePrefixResponse {
             own_leases_only: !permit.has_sudo(),
-            warnings: own_leases_warning(!permit.has_sudo(), "revoked"),
+            warnings,
         };
         Ok(Planned::new(plan.txn, response).with_follow_up(follow_up))
     }
@@ -214,16 +280,15 @@ pub(super) fn own_leases_warning(own_leases_only: bool, verb: &str) -> Vec<Strin
     }))
 }
 
-/// Returns the follow-up that makes a call wait until the external credentials under `path`, if
+/// Returns the follow-up that makes a call wait until the external credentials under `prefix`, if
 /// there are any, have been revoked in the external system too.
-fn awaited_revocation<'n>(
+fn awaited_revocation(
     scope: &Scope<'_>,
-    path: impl Iterator<Item = &'n str>,
+    prefix: NameChain,
     owner: Option<TokenHash>,
     force: bool,
 ) -> Result<Option<FollowUp>, Error> {
     let view = scope.context.view;
-    let prefix = view.name_chain(path);
     if !credential::any_under_prefix(view, &prefix)? {
         return Ok(None);
     }

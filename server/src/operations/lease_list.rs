@@ -6,7 +6,7 @@ use tenure_core::{
     barrier::NameChain,
     lease::{self, CountBy, LeaseInfo, LeaseListScope, ListLeases},
     state::{CredentialQueue, QueuedCredential, Table},
-    token::Permit,
+    token::{Context, Permit},
     types::limits::PAGE_ROWS_MAX,
 };
 use tenure_proto::v1;
@@ -24,6 +24,11 @@ impl Call for v1::ListLeasesRequest {
     const ACCESS: Access = Access::Read;
     type Action = ListLeases;
     const IS_LIST: bool = true;
+    const IN_NAMESPACES: bool = true;
+
+    fn runs_in_closing_namespace(&self, _context: Context<'_>) -> bool {
+        true
+    }
 
     fn action(&self) -> Result<ListLeases, Error> {
         if self.irrevocable {
@@ -108,6 +113,11 @@ impl Call for v1::CountLeasesRequest {
     const ACCESS: Access = Access::Read;
     type Action = ListLeases;
     const IS_LIST: bool = true;
+    const IN_NAMESPACES: bool = true;
+
+    fn runs_in_closing_namespace(&self, _context: Context<'_>) -> bool {
+        true
+    }
 
     fn action(&self) -> Result<ListLeases, Error> {
         if self.irrevocable {
@@ -123,7 +133,7 @@ impl Call for v1::CountLeasesRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         if self.irrevocable {
-            return count_irrevocable(permit, &self.page_token);
+            return count_irrevocable(permit, self);
         }
 
         let by = match v1::CountLeasesBy::try_from(self.by) {
@@ -147,7 +157,7 @@ impl Call for v1::CountLeasesRequest {
             count: counted.count,
             next_page_token: page_token(counted.next.as_ref().map(NameChain::as_bytes)),
             groups: groups.collect(),
-            warnings: own_leases_warning(!permit.has_sudo(), "counted"),
+            warnings: scope_warnings(!permit.has_sudo(), self.include_child_namespaces, "counted"),
         }))
     }
 
@@ -174,6 +184,18 @@ impl Call for v1::CountLeasesRequest {
         // Without groups, the response counts as one row.
         response.groups.len().max(1)
     }
+}
+
+/// Returns warnings about the leases that a list or count of valid leases leaves out.
+fn scope_warnings(own_leases_only: bool, requested_children: bool, verb: &str) -> Vec<String> {
+    let mut warnings = own_leases_warning(own_leases_only, verb);
+    if requested_children {
+        warnings.push(format!(
+            "only this namespace's leases were {verb}; include_child_namespaces applies only to irrevocable leases"
+        ));
+    }
+
+    warnings
 }
 
 /// Plans one page of leases, read by `list`.
@@ -208,7 +230,11 @@ fn list_page(
     Ok(Planned::read_only(v1::ListLeasesResponse {
         leases: page.leases.into_iter().map(summary).collect(),
         next_page_token: page_token(page.next.as_ref().map(NameChain::as_bytes)),
-        warnings: own_leases_warning(!permit.has_sudo() && !request.readable, "listed"),
+        warnings: scope_warnings(
+            !permit.has_sudo() && !request.readable,
+            request.include_child_namespaces,
+            "listed",
+        ),
         revision: scope.context.view.revision(),
     }))
 }
@@ -218,7 +244,12 @@ fn list_irrevocable(
     request: &v1::ListLeasesRequest,
 ) -> Result<Planned<v1::ListLeasesResponse>, Error> {
     let after = page_start(&request.page_token, CredentialQueue::read_key)?;
-    let page = lease::list_irrevocable(permit, after.as_ref(), page_rows(request.page_size))?;
+    let page = lease::list_irrevocable(
+        permit,
+        request.include_child_namespaces,
+        after.as_ref(),
+        page_rows(request.page_size),
+    )?;
     let leases = page.leases.into_iter().map(|lease| v1::LeaseSummary {
         problem: lease.problem,
         ..summary(lease.info)
@@ -233,10 +264,15 @@ fn list_irrevocable(
 
 fn count_irrevocable(
     permit: &Permit<'_, ListLeases>,
-    page_token: &str,
+    request: &v1::CountLeasesRequest,
 ) -> Result<Planned<v1::CountLeasesResponse>, Error> {
-    let after = page_start(page_token, CredentialQueue::read_key)?;
-    let page = lease::list_irrevocable(permit, after.as_ref(), PAGE_ROWS_MAX)?;
+    let after = page_start(&request.page_token, CredentialQueue::read_key)?;
+    let page = lease::list_irrevocable(
+        permit,
+        request.include_child_namespaces,
+        after.as_ref(),
+        PAGE_ROWS_MAX,
+    )?;
     let mut groups = BTreeMap::<String, u64>::new();
     for lease in &page.leases {
         *groups.entry(lease.mount.clone()).or_default() += 1;

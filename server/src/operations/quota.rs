@@ -41,6 +41,7 @@ impl Call for v1::WriteRateLimitRequest {
         Ok(WriteRateLimit {
             name: parse_name(&limit.name)?,
             path: limit.path,
+            inheritable: limit.inheritable,
             rate: limit.rate,
             interval: ttl("interval", limit.interval.as_ref())?,
             block: ttl("block_interval", limit.block_interval.as_ref())?,
@@ -53,7 +54,14 @@ impl Call for v1::WriteRateLimitRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = quota::write_rate_limit(permit, &mut SystemRandom)?;
-        Ok(Planned::new(plan.txn, v1::WriteRateLimitResponse {}))
+        let action = permit.action();
+        let warnings =
+            quota::inheritance_warnings(permit.context().view, &action.path, action.inheritable);
+
+        Ok(Planned::new(
+            plan.txn,
+            v1::WriteRateLimitResponse { warnings },
+        ))
     }
 }
 
@@ -61,6 +69,7 @@ fn rate_limit_to_proto(record: RateLimitRecord) -> v1::RateLimit {
     v1::RateLimit {
         name: record.name.as_str().to_owned(),
         path: record.path.as_str().to_owned(),
+        inheritable: Some(record.inheritable),
         rate: record.rate.into(),
         interval: Some(duration(record.interval)),
         block_interval: record.block.map(duration),
@@ -192,6 +201,7 @@ impl Call for v1::WriteLeaseCountRequest {
         Ok(WriteLeaseCount {
             name: parse_name(&quota.name)?,
             path: quota.path,
+            inheritable: quota.inheritable,
             max: quota.max_leases,
         })
     }
@@ -202,10 +212,15 @@ impl Call for v1::WriteLeaseCountRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = quota::write_lease_count(permit, &mut SystemRandom)?;
+        let action = permit.action();
+        let warnings =
+            quota::inheritance_warnings(permit.context().view, &action.path, action.inheritable);
+
         Ok(Planned::new(
             plan.txn,
             v1::WriteLeaseCountResponse {
                 counting: plan.response,
+                warnings,
             },
         ))
     }
@@ -215,6 +230,7 @@ fn lease_count_to_proto(found: LeaseCount) -> v1::LeaseCountQuota {
     v1::LeaseCountQuota {
         name: found.quota.name.as_str().to_owned(),
         path: found.quota.path.as_str().to_owned(),
+        inheritable: found.quota.path.unless_default(found.quota.inheritable),
         max_leases: found.quota.max,
         count: found.count,
         counting: found.quota.counting,

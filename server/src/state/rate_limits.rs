@@ -19,8 +19,7 @@ use std::{
 use arc_swap::ArcSwapOption;
 use tenure_admission::ClientNetwork;
 use tenure_core::{
-    policy::NameInPath,
-    quota::{RateDecision, RateRules},
+    quota::{RateDecision, RateRule, RateRules},
     state::{RateLimits, TAG, Table, View},
 };
 use tenure_raft::{node::Node, state::Change};
@@ -134,19 +133,16 @@ impl RateLimiter {
         self.epoch.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Counts one request from a client to a path, which may have a case-insensitive name.
+    /// Counts one request from a client against the limit that applies to it, if any.
     ///
     /// # Errors
     /// The client has exceeded the limit.
     pub fn take(
         &self,
-        compiled: &CompiledLimits,
-        path: &str,
-        name: Option<NameInPath>,
+        rules: &RateRules,
+        rule: Option<&RateRule>,
         client: Option<SocketAddr>,
     ) -> Result<RateLimitHeaders, RateLimited> {
-        let rules = &compiled.rules;
-        let rule = name.map_or_else(|| rules.rule(path), |name| rules.rule_for_name(path, name));
         let Some(rule) = rule else {
             return Ok(RateLimitHeaders::default());
         };

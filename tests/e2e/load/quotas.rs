@@ -30,6 +30,7 @@ fn rate_limit(name: &str, path: &str, rate: u64, interval: i64) -> RateLimit {
         rate,
         interval: seconds(interval),
         block_interval: None,
+        inheritable: Some(path.is_empty()),
     }
 }
 

@@ -309,6 +309,7 @@ fn a_quota_on_a_mixed_case_name_still_applies_after_the_raise() {
         let action = quota::WriteLeaseCount {
             name: Path::parse("q").unwrap(),
             path: "auth/ldap/login/Ann".to_owned(),
+            inheritable: None,
             max: 1,
         };
         let permit = authorize(context, &identify(context, &root)?, action)?;
@@ -316,7 +317,7 @@ fn a_quota_on_a_mixed_case_name_still_applies_after_the_raise() {
     });
     written.unwrap();
     while cluster
-        .commit(|context, random| quota::count_existing(context.view, 100, random))
+        .commit(|context, random| quota::count_existing(context, 100, random))
         .unwrap()
     {}
 

@@ -213,8 +213,7 @@ pub(super) fn delete_credential(view: &View<'_>, txn: &mut Txn, row: &Row<Creden
             lease: row.key.clone(),
         });
     }
-    txn.tally
-        .record_credential_removal(&row.key, row.create_revision);
+    txn.tally.record_credential_removal(row);
 }
 
 /// Returns whether any credential issued by the mount still exists.

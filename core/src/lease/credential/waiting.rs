@@ -8,6 +8,7 @@ use super::{
 use crate::{
     barrier::{NameChain, TokenHash},
     lease::LeaseError,
+    mount,
     random::Random,
     state::{
         ConnectionKey, CredentialQueue, CredentialRecord, Credentials, Leases, ReadError,
@@ -110,7 +111,11 @@ pub fn pending(
             Ok(Some(found))
         }
         RevocationTarget::Mount(mount) => {
-            let mounts = context.cache.mounts.singleton(view)?;
+            let namespace = mount::namespace_of(view, *mount)?;
+            let mounts = context
+                .cache
+                .mounts
+                .singleton(&view.in_namespace(&namespace))?;
             let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
             if !mounts.any(|known| known.id == *mount) {
                 return Ok(None);

@@ -22,6 +22,11 @@ fn ttl(text: &str) -> Ttl {
 impl TestCluster {
     fn with_database(seed: u64) -> (Self, TokenId, MountRecord) {
         let (mut cluster, root) = Self::with_root(seed);
+        let mount = cluster.mount_database(&root, None);
+        (cluster, root, mount)
+    }
+
+    fn mount_database(&mut self, root: &TokenId, max_ttl: Option<Ttl>) -> MountRecord {
         let new = NewMount {
             path: path("db"),
             kind: MountKind::Secrets,
@@ -29,20 +34,19 @@ impl TestCluster {
             options: Default::default(),
             description: String::new(),
             default_ttl: None,
-            max_ttl: None,
+            max_ttl,
             token_type: RoleTokenType::default(),
             audit: Default::default(),
             attributes: Default::default(),
             case_insensitive_aliases: false,
         };
-        let mounted = cluster.commit(|context, random| {
-            let caller = identify(context, &root)?;
+        let mounted = self.commit(|context, random| {
+            let caller = identify(context, root)?;
             let permit = authorize(context, &caller, ManageMounts::Mount(new.path.clone()))?;
             mount::mount(&permit, new, random)
         });
         mounted.unwrap();
-        let mount = cluster.rows::<Mounts>()[0].value[0].clone();
-        (cluster, root, mount)
+        self.rows::<Mounts>()[0].value[0].clone()
     }
 
     /// Grants the lease for a credential that has not been created yet.
@@ -69,14 +73,14 @@ impl TestCluster {
     ) {
         let committed = self.commit(|context, random| {
             let mut txn = build_txn(context, random)?;
-            quota::update_lease_counts(context.view, &mut txn, random)?;
+            quota::update_lease_counts(context, &mut txn, random)?;
             Ok::<_, LeaseError>(Plan { txn, response: () })
         });
         committed.unwrap();
     }
 
     fn confirm(&mut self, id: &LeaseId) -> bool {
-        let key = self.barrier.name_chain(&Namespace::ROOT, id.segments());
+        let key = self.view().name_chain(id.segments());
         let confirmed = self.commit(|context, random| credential::confirm(context, &key, random));
         confirmed.unwrap()
     }
@@ -213,7 +217,9 @@ fn credential_stays_visible_while_revocation_fails() {
         assert_eq!(cluster.list_lease_ids(&root, "db", 10), [id.text()]);
     }
     assert_eq!(waits[..4], [10_000, 20_000, 40_000, 80_000]);
-    let page = cluster.with_list_permit(&root, &None, |permit| list_irrevocable(permit, None, 10));
+    let page = cluster.with_list_permit(&root, &None, |permit| {
+        list_irrevocable(permit, false, None, 10)
+    });
     assert_eq!((page.leases.len(), page.next), (1, None));
     assert_eq!(page.leases[0].problem, "it has tables");
     // A synchronous revocation skips the backoff, so the credential is due again immediately.
@@ -413,4 +419,61 @@ fn credentials_of_revoked_tokens_can_be_queued_before_their_tokens_are_deleted()
     let left = cluster.rows::<Leases>().into_iter().map(|row| row.value.id);
     assert_eq!(left.collect::<Vec<_>>(), [expired]);
     assert_eq!(cluster.due_credentials().len(), 2);
+}
+
+#[test]
+fn a_tenants_mount_is_found_from_the_root() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    cluster.namespace = cluster.create_namespace("shop");
+    let mount = cluster.mount_database(&root, Some(ttl("15m")));
+    let id = cluster.issue_and_confirm(&root, &mount);
+    cluster.namespace = Namespace::ROOT;
+
+    let renewed = cluster.renew_lease(&root, &id, ttl("1h").into()).unwrap();
+    assert_eq!(renewed.info.ttl, Some(ttl("15m")));
+
+    let pending =
+        cluster.read(|context| credential::pending(context, &RevocationTarget::Mount(mount.id)));
+    assert!(pending.unwrap().is_some());
+}
+
+#[test]
+fn irrevocable_leases_are_listed_in_their_namespace() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    let user = cluster.child(&root, "default");
+    let [shop, bank] = ["shop", "bank"].map(|name| cluster.create_namespace(name));
+    cluster.namespace = shop.clone();
+    cluster.create_namespace("eu");
+    let mount = cluster.mount_database(&root, None);
+    let id = cluster.issue_and_confirm(&root, &mount);
+
+    cluster.revoke_lease(&root, &id).unwrap();
+    for _ in 0..8 {
+        cluster.record_all_results(&RevocationResult::Failed("it has tables".to_owned()));
+        cluster.now = cluster.rows::<CredentialQueue>()[0].key.at;
+    }
+
+    assert_eq!(cluster.list_lease_ids(&root, "", 1), [id.text()]);
+
+    for (namespace, caller, with_descendants, expected) in [
+        (shop, &root, false, 1),
+        (bank, &root, true, 0),
+        (Namespace::ROOT, &root, false, 0),
+        (Namespace::ROOT, &root, true, 1),
+        (Namespace::ROOT, &user, true, 0),
+    ] {
+        cluster.namespace = namespace;
+        let page = cluster.with_list_permit(caller, &None, |permit| {
+            list_irrevocable(permit, with_descendants, None, 10)
+        });
+
+        assert_eq!(page.leases.len(), expected, "{}", cluster.namespace.path());
+        assert!(
+            page.leases
+                .iter()
+                .all(|lease| lease.mount == mount.accessor)
+        );
+    }
+
+    assert!(cluster.list_lease_ids(&root, "", 1).is_empty());
 }

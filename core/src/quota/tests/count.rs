@@ -111,6 +111,7 @@ impl Simulation {
             let action = WriteLeaseCount {
                 name: Self::name(quota),
                 path: QUOTA_PATHS[quota].to_owned(),
+                inheritable: None,
                 max,
             };
             let caller = identify(context, &root)?;
@@ -138,7 +139,7 @@ impl Simulation {
         for _ in 0..steps {
             let step = self
                 .cluster
-                .commit(|context, random| count_existing(context.view, CLEANUP_ROWS_MAX, random));
+                .commit(|context, random| count_existing(context, CLEANUP_ROWS_MAX, random));
             step.unwrap();
         }
     }
@@ -481,7 +482,7 @@ fn only_grants_under_one_quota_contend() {
         };
         let mut random = crate::testing::TestRandom::new(9);
         let mut plan = lease::grant(&permit, request, &mut random).unwrap();
-        crate::quota::update_lease_counts(&view, &mut plan.txn, &mut random).unwrap();
+        crate::quota::update_lease_counts(context, &mut plan.txn, &mut random).unwrap();
         let keys = view.into_reads().keys;
         [created, removed].map(|table| keys.iter().any(|key| key.starts_with(&table)))
     };

@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use crate::{
+    policy::NameInPath,
     quota::{QuotaPath, RateDecision, RateRule, RateRules, RateWindow},
     state::{RateLimitRecord, RateLimitsRecord},
     testing::cases,
@@ -11,6 +12,7 @@ fn record(paths: &[&str], exempt: &[&str]) -> RateLimitsRecord {
     let limits = paths.iter().enumerate().map(|(n, path)| RateLimitRecord {
         name: Path::parse(&format!("limit-{n}")).unwrap(),
         path: QuotaPath::parse(path).unwrap(),
+        inheritable: path.is_empty(),
         rate: 1,
         interval: Ttl::from_seconds(1).unwrap(),
         block: None,
@@ -52,7 +54,7 @@ fn longest_whole_segment_prefix_applies() {
         ("", None),
         ("//", None),
     ] {
-        assert_eq!(rules.rule(path).map(|rule| rule.id), expected, "{path}");
+        assert_eq!(rules.rule("", path).map(|rule| rule.id), expected, "{path}");
     }
     let rules = RateRules::new(&record(&["", "a"], &[]));
     for (path, expected) in [
@@ -64,10 +66,54 @@ fn longest_whole_segment_prefix_applies() {
         ("ab", 0),
     ] {
         assert_eq!(
-            rules.rule(path).map(|rule| rule.id),
+            rules.rule("", path).map(|rule| rule.id),
             Some(expected),
             "{path}"
         );
+    }
+}
+
+#[test]
+fn only_inheritable_limits_cover_descendants() {
+    let mut record = record(&["", "a/", "a/db/", "b/", "kv"], &["free", "a/open"]);
+    record.limits[3].inheritable = true;
+    let rules = RateRules::new(&record);
+
+    for (namespace, path, expected) in [
+        ("a/", "kv/x", Some(1)),
+        ("a/", "", Some(1)),
+        ("a/", "db/creds/x", Some(2)),
+        ("a/eu/", "db/creds/x", Some(0)),
+        ("b/eu/de/", "kv/x", Some(3)),
+        ("c/", "kv/x", Some(0)),
+        ("a/", "free", Some(1)),
+        ("a/", "open/x", None),
+    ] {
+        assert_eq!(
+            rules.rule(namespace, path).map(|rule| rule.id),
+            expected,
+            "{namespace} {path}"
+        );
+    }
+
+    record.limits[0].inheritable = false;
+    assert_eq!(RateRules::new(&record).rule("c/", "kv/x"), None);
+}
+
+#[test]
+fn a_name_is_case_insensitive_but_its_namespace_is_not() {
+    let rules = RateRules::new(&record(&["", "Shop/auth/ldap/login/Ann"], &[]));
+    let name = NameInPath {
+        segment: 3,
+        is_rest: true,
+        is_ascii: false,
+    };
+
+    assert!(rules.depends_on_case("auth/ldap/login/ann"));
+    for (namespace, expected) in [("Shop/", 1), ("shop/", 0), ("", 0)] {
+        let rule = rules.rule_for_name(namespace, "auth/ldap/login/aNN", name);
+
+        assert_eq!(rule.map(|rule| rule.id), Some(expected), "{namespace}");
     }
 }
 

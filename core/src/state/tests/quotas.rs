@@ -16,6 +16,7 @@ fn rate_limits() -> RateLimitsRecord {
         limits: vec![RateLimitRecord {
             name: Path::parse("n").unwrap(),
             path: QuotaPath::parse("a/*").unwrap(),
+            inheritable: false,
             rate: 2,
             interval: Ttl::from_seconds(3).unwrap(),
             block: Ttl::from_seconds(4).ok(),
@@ -34,11 +35,13 @@ fn lease_quotas() -> LeaseQuotasRecord {
             path: QuotaPath::parse("a/").unwrap(),
             chain: NameChain::from_slice(&[7; 16]).unwrap(),
             username_segment: None,
+            inheritable: false,
             max: 2,
             id: 3,
             counting: true,
         }],
         next_id: 4,
+        ..LeaseQuotasRecord::default()
     }
 }
 
@@ -106,6 +109,33 @@ fn the_encoding_of_a_username_segment_is_stable() {
     );
     assert_eq!(hex::encode(&*LeaseQuotas::encode(&record)), expected);
     assert_round_trip::<LeaseQuotas>(&(), &record);
+}
+
+#[test]
+fn the_encoding_of_inheritance_is_stable() {
+    let mut limits = rate_limits();
+    limits.limits[0].inheritable = true;
+
+    assert_eq!(
+        hex::encode(&*RateLimits::encode(&limits)),
+        "080112120a016e1203612f2a180220032804300538011a016220012806"
+    );
+    assert_round_trip::<RateLimits>(&(), &limits);
+
+    let mut quotas = lease_quotas();
+    quotas.quotas[0].path = QuotaPath::parse("").unwrap();
+    quotas.quotas[0].chain = NameChain::default();
+
+    // A global quota of an earlier release has no field, and is inheritable.
+    for (inheritable, expected) in [
+        (true, "080112090a016e1802200328011804"),
+        (false, "0801120b0a016e18022003280140001804"),
+    ] {
+        quotas.quotas[0].inheritable = inheritable;
+
+        assert_eq!(hex::encode(&*LeaseQuotas::encode(&quotas)), expected);
+        assert_round_trip::<LeaseQuotas>(&(), &quotas);
+    }
 }
 
 /// A rate of 0 would reject every request, and an unknown scan stage would count nothing.

@@ -124,6 +124,7 @@ impl Fixture {
         let action = WriteLeaseCount {
             name: Path::parse(quota).unwrap(),
             path: format!("{LOGIN}{name}"),
+            inheritable: None,
             max,
         };
         let is_counting = self.cluster.commit(|context, random| {
@@ -135,7 +136,7 @@ impl Fixture {
 
         while self
             .cluster
-            .commit(|context, random| quota::count_existing(context.view, 2, random))?
+            .commit(|context, random| quota::count_existing(context, 2, random))?
         {}
         Ok(is_counting)
     }

@@ -66,6 +66,11 @@ const TYPE: Field = Field::new(
     Choice(&["irrevocable"]),
     "Include only the leases whose revocation has repeatedly failed.",
 );
+const CHILD_NAMESPACES: Field = Field::new(
+    "include_child_namespaces",
+    Bool,
+    "Include the irrevocable leases of the descendant namespaces in which the caller may make this request.",
+);
 const BY: Field = Field::new(
     "by",
     Choice(&["token", "path", "role"]),
@@ -200,8 +205,12 @@ impl HttpCall for v1::RevokeLeaseRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         input.is_async = input.fields.optional_flag(&SYNC)? == Some(false);
         let lease_id = input.capture_or_field(&LEASE_ID)?;
-        // A malformed ID matches no lease, so treat it as already revoked.
-        if !lease_id.is_empty() && LeaseId::parse(&lease_id).is_err() {
+        // A malformed ID matches no lease, so treat it as already revoked. If only its namespace
+        // suffix is damaged, the lease may exist, and the call rejects the ID.
+        let has_suffix = lease_id
+            .rsplit_once('.')
+            .is_some_and(|(id, _)| LeaseId::parse(id).is_ok());
+        if !lease_id.is_empty() && !has_suffix && LeaseId::parse(&lease_id).is_err() {
             return Err(Error::new(
                 Code::NotFound,
                 "LEASE_NOT_FOUND",
@@ -260,7 +269,7 @@ impl HttpCall for v1::ListLeasesRequest {
             .with_fields(&[TYPE.required()])
             .with_help("Lists the irrevocable leases."),
     ];
-    const FIELDS: &'static [Field] = &[READABLE];
+    const FIELDS: &'static [Field] = &[READABLE, CHILD_NAMESPACES];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::LIST_LEASES;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -285,6 +294,7 @@ impl HttpCall for v1::ListLeasesRequest {
             page_size: u32::try_from(PAGE_ROWS_MAX).unwrap_or(u32::MAX),
             page_token: String::new(),
             irrevocable,
+            include_child_namespaces: input.query.is_true(CHILD_NAMESPACES.name),
             readable: input.query.is_true(READABLE.name),
         })
     }
@@ -310,8 +320,7 @@ impl HttpCall for v1::ListLeasesRequest {
 
 impl HttpCall for v1::CountLeasesRequest {
     const ROUTES: &'static [Route] = &[read("/v1/sys/leases/count")];
-    const FIELDS: &'static [Field] = &[PREFIX, TYPE, BY];
-    const UNSUPPORTED: &'static [Unsupported] = unsupported::COUNT_LEASES;
+    const FIELDS: &'static [Field] = &[PREFIX, TYPE, BY, CHILD_NAMESPACES];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let irrevocable = match input.query.get(&TYPE) {
@@ -331,6 +340,7 @@ impl HttpCall for v1::CountLeasesRequest {
             page_token: String::new(),
             by: group_by.into(),
             irrevocable,
+            include_child_namespaces: input.query.is_true(CHILD_NAMESPACES.name),
         })
     }
 

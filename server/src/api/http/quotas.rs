@@ -29,6 +29,12 @@ const PATH: Field = Field::new(
     "Path prefix that the quota covers. If it is empty, the quota is global.",
 )
 .compared_as(Comparison::PATH);
+const INHERITABLE: Field = Field::new(
+    "inheritable",
+    Bool,
+    "Whether a quota on a namespace also covers its descendants. Initially true only for a global quota.",
+)
+.ignored_if_empty();
 const RATE: Field = Field::new(
     "rate",
     Number,
@@ -92,7 +98,15 @@ fn check_echoed_fields(input: &Input) -> Result<(), Error> {
 
 impl HttpCall for v1::WriteRateLimitRequest {
     const ROUTES: &'static [Route] = &[write(RATE_LIMIT)];
-    const FIELDS: &'static [Field] = &[PATH, RATE, INTERVAL, BLOCK_INTERVAL, TYPE, NAME];
+    const FIELDS: &'static [Field] = &[
+        PATH,
+        INHERITABLE,
+        RATE,
+        INTERVAL,
+        BLOCK_INTERVAL,
+        TYPE,
+        NAME,
+    ];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::RATE_LIMIT;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -101,11 +115,16 @@ impl HttpCall for v1::WriteRateLimitRequest {
         let limit = v1::RateLimit {
             name: name(input),
             path: input.fields.text(&PATH)?,
+            inheritable: input.fields.optional_flag(&INHERITABLE)?,
             rate: input.fields.number(&RATE)?.unwrap_or(0),
             interval: input.fields.duration(&INTERVAL)?,
             block_interval: block.filter(|block| block.seconds > 0),
         };
         Ok(Self { limit: Some(limit) })
+    }
+
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        Reply::no_content_or_warnings(response.warnings)
     }
 }
 
@@ -122,6 +141,7 @@ impl HttpCall for v1::ReadRateLimitRequest {
             NAME.name: limit.name,
             TYPE.name: "rate-limit",
             PATH.name: limit.path,
+            INHERITABLE.name: limit.inheritable,
             "role": "",
             RATE.name: limit.rate,
             INTERVAL.name: seconds(limit.interval.as_ref()),
@@ -184,7 +204,7 @@ impl HttpCall for v1::ReadQuotaConfigRequest {
 
 impl HttpCall for v1::WriteLeaseCountRequest {
     const ROUTES: &'static [Route] = &[write(LEASE_COUNT)];
-    const FIELDS: &'static [Field] = &[PATH, MAX_LEASES, TYPE, NAME];
+    const FIELDS: &'static [Field] = &[PATH, INHERITABLE, MAX_LEASES, TYPE, NAME];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::LEASE_COUNT_QUOTA;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -192,6 +212,7 @@ impl HttpCall for v1::WriteLeaseCountRequest {
         let quota = v1::LeaseCountQuota {
             name: name(input),
             path: input.fields.text(&PATH)?,
+            inheritable: input.fields.optional_flag(&INHERITABLE)?,
             max_leases: input.fields.number(&MAX_LEASES)?.unwrap_or(0),
             ..v1::LeaseCountQuota::default()
         };
@@ -206,6 +227,7 @@ impl HttpCall for v1::WriteLeaseCountRequest {
                 .counting
                 .then(|| warning.to_owned())
                 .into_iter()
+                .chain(response.warnings)
                 .collect(),
         )
     }
@@ -220,7 +242,7 @@ impl HttpCall for v1::ReadLeaseCountRequest {
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         let quota = response.quota.unwrap_or_default();
-        Reply::data(json!({
+        let mut data = json!({
             NAME.name: quota.name,
             TYPE.name: "lease-count",
             PATH.name: quota.path,
@@ -228,7 +250,12 @@ impl HttpCall for v1::ReadLeaseCountRequest {
             MAX_LEASES.name: quota.max_leases,
             "counter": quota.count,
             "counting": quota.counting,
-        }))
+        });
+        if let Some(inheritable) = quota.inheritable {
+            data[INHERITABLE.name] = inheritable.into();
+        }
+
+        Reply::data(data)
     }
 }
 

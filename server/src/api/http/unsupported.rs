@@ -4,14 +4,12 @@
 use tenure_backends::unsupported::Unsupported;
 
 const NO_PLUGINS: &str = "only built-in backends can be mounted";
-const NO_NAMESPACES: &str = "there is only the root namespace";
+const USE_NAMESPACE_HEADER: &str = "select the namespace with the X-Vault-Namespace header";
 
 const PLUGIN_VERSION: Unsupported =
     Unsupported::rejected(&["plugin_version", "config.plugin_version"], NO_PLUGINS);
 const QUOTA_ROLE: Unsupported =
     Unsupported::rejected(&["role"], "quotas apply to a path, not to a login role");
-const CHILD_NAMESPACES: Unsupported =
-    Unsupported::ignored(&["inheritable", "include_child_namespaces"]).with_default("false");
 
 pub const MOUNT: &[Unsupported] = &[
     PLUGIN_VERSION,
@@ -59,19 +57,17 @@ pub const POLICY: &[Unsupported] = &[
         .with_default("false"),
 ];
 pub const CAPABILITIES: &[Unsupported] =
-    &[Unsupported::rejected(&["namespace"], NO_NAMESPACES).with_default("root")];
+    &[Unsupported::rejected(&["namespace"], USE_NAMESPACE_HEADER).with_default("root")];
 pub const LEASE_BY_ID: &[Unsupported] = &[Unsupported::rejected(
     &["url_lease_id"],
     "put the lease ID in the path, or use lease_id",
 )];
-pub const LIST_LEASES: &[Unsupported] = &[
-    CHILD_NAMESPACES,
-    Unsupported::rejected(&["prefix"], "put the prefix in the path"),
-];
-pub const COUNT_LEASES: &[Unsupported] = &[CHILD_NAMESPACES];
+pub const LIST_LEASES: &[Unsupported] = &[Unsupported::rejected(
+    &["prefix"],
+    "put the prefix in the path",
+)];
 pub const RATE_LIMIT: &[Unsupported] = &[
     QUOTA_ROLE,
-    CHILD_NAMESPACES,
     Unsupported::rejected(&["group_by"], "requests are counted per client address")
         .with_default("ip"),
     Unsupported::rejected(
@@ -80,7 +76,7 @@ pub const RATE_LIMIT: &[Unsupported] = &[
     )
     .with_default("0"),
 ];
-pub const LEASE_COUNT_QUOTA: &[Unsupported] = &[QUOTA_ROLE, CHILD_NAMESPACES];
+pub const LEASE_COUNT_QUOTA: &[Unsupported] = &[QUOTA_ROLE];
 pub const QUOTA_CONFIG: &[Unsupported] = &[
     Unsupported::rejected(
         &["enable_rate_limit_audit_logging"],

@@ -27,7 +27,7 @@ impl Job for Quotas {
         if revision.is_none() || revision == self.counted_at_revision {
             return Ok(None);
         }
-        let plan = quota::count_existing(context.view, rows, &mut SystemRandom)?;
+        let plan = quota::count_existing(context, rows, &mut SystemRandom)?;
         // The response is false if no quota still has records to count.
         if !plan.response {
             self.counted_at_revision = revision;

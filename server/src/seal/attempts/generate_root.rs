@@ -291,7 +291,7 @@ impl Attempts {
             let context = pinned.context(view, keys, &ttl, &(), None);
             let mut plan =
                 token::create_root(context, Some(protection.issue_token()), &mut SystemRandom)?;
-            quota::update_lease_counts(view, &mut plan.txn, &mut SystemRandom)?;
+            quota::update_lease_counts(context, &mut plan.txn, &mut SystemRandom)?;
             let encoded = protection.encode(&plan.response.id)?;
             generated = Some((plan.response, encoded));
             Ok(Some(plan.txn))

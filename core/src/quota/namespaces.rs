@@ -1,0 +1,73 @@
+//! Quotas on namespaces. A quota is matched against full paths, such as `shop/db/creds/app`, and stores no
+//! namespace ID. It therefore also applies to a namespace that is created after it.
+
+use super::{
+    QuotaError, QuotaPath,
+    lease_count::{delete_counters, load_quotas, store_quotas},
+    path::is_within,
+    rate_limit::{load_rate_limits, store_rate_limits},
+};
+use crate::{
+    cluster_version::{self, ClusterVersion},
+    random::Random,
+    state::{Txn, View},
+    token::Context,
+};
+
+/// Returns the value of `inheritable` to store.
+pub(super) fn inheritance(view: &View<'_>, path: &QuotaPath, requested: Option<bool>) -> bool {
+    requested
+        .filter(|_| cluster_version::is_at_least(view, ClusterVersion::V8))
+        .unwrap_or(path.is_global())
+}
+
+/// Returns a warning if `inheritable` cannot be stored yet. Earlier releases accepted the field, so it is
+/// not rejected.
+pub fn inheritance_warnings(view: &View<'_>, path: &str, requested: Option<bool>) -> Vec<String> {
+    match (QuotaPath::parse(path), requested) {
+        (Ok(path), Some(value)) if inheritance(view, &path, requested) != value => {
+            vec!["inheritable was ignored, because it requires cluster version 8".to_owned()]
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Deletes the quotas and the exempt paths under the context's namespace.
+pub(crate) fn delete_for_namespace(
+    context: Context<'_>,
+    txn: &mut Txn,
+    random: &mut dyn Random,
+) -> Result<(), QuotaError> {
+    let view = context.view;
+    let Some(prefix) = view.namespace().path().strip_suffix('/') else {
+        return Ok(());
+    };
+
+    let mut counts = load_quotas(view)?;
+    let before = counts.value.quotas.len();
+    for quota in counts
+        .value
+        .quotas
+        .extract_if(.., |quota| is_within(quota.path.normalized(), prefix))
+    {
+        delete_counters(txn, quota.id);
+    }
+    if counts.value.quotas.len() < before {
+        store_quotas(view, txn, &counts, random)?;
+    }
+
+    let mut rates = load_rate_limits(view)?;
+    let record = &mut rates.value;
+    let before = record.limits.len() + record.exempt.len();
+    record
+        .limits
+        .retain(|limit| !is_within(limit.path.normalized(), prefix));
+    record
+        .exempt
+        .retain(|path| !is_within(path.normalized(), prefix));
+    if record.limits.len() + record.exempt.len() < before {
+        txn.append(store_rate_limits(view, &rates, random)?.txn);
+    }
+
+    Ok(())
+}
