@@ -19,6 +19,7 @@ const PUBLIC_FILES: &[&str] = &[
     "tenure/v1/credential.proto",
     "tenure/v1/wrapping.proto",
     "tenure/v1/mount.proto",
+    "tenure/v1/namespace.proto",
     "tenure/v1/seal.proto",
     "tenure/v1/key.proto",
     "tenure/v1/cluster.proto",
@@ -164,6 +165,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(".tenure.v1.ListResponse")
         .btree_map(".tenure.v1.MountRequest")
         .btree_map(".tenure.v1.MountInfo")
+        .btree_map(".tenure.v1.NamespaceInfo")
+        .btree_map(".tenure.v1.WriteNamespaceRequest")
+        .btree_map(".tenure.v1.PatchNamespaceRequest")
         .btree_map(".tenure.v1.TuneMountRequest")
         .btree_map(".tenure.v1.KvSecret")
         .btree_map(".tenure.v1.PutSecretRequest")

@@ -5,7 +5,7 @@ use std::{borrow::Cow, error::Error, fmt, sync::Arc};
 
 use crate::{
     barrier::BarrierError, cluster_version::VersionTooLow, lease::LeaseError, mount::MountError,
-    names::NameError, state::ReadError, token::ErrorKind, token::TokenError,
+    names::NameError, quota::QuotaError, state::ReadError, token::ErrorKind, token::TokenError,
 };
 
 /// The error for a rejected request. A rejected request changes nothing.
@@ -115,6 +115,12 @@ impl From<MountError> for RequestError {
 
 impl From<LeaseError> for RequestError {
     fn from(error: LeaseError) -> Self {
+        Self::from_error(error.kind(), error.reason(), error)
+    }
+}
+
+impl From<QuotaError> for RequestError {
+    fn from(error: QuotaError) -> Self {
         Self::from_error(error.kind(), error.reason(), error)
     }
 }

@@ -3,12 +3,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::{StreamExt, stream};
 use tenure_backends::{
     Page,
     external_call::{ExternalCall, ExternalCalls, HttpMode, Planning},
-    periodic_mounts, run_periodic,
+    periodic_backends, run_periodic,
 };
-use tenure_core::{state::View, types::MountId};
+use tenure_core::types::MountId;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -22,6 +23,8 @@ use crate::{
 
 /// The timeout for one commit or one external call.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The number of tasks that run at once, so that one tenant's slow external service delays no other.
+const CONCURRENT_MOUNTS_MAX: usize = 8;
 
 /// Spawns the periodic loop, which runs until `deactivated` is cancelled.
 pub fn start(state: State, credentials: Arc<CredentialManager>, deactivated: CancellationToken) {
@@ -43,25 +46,25 @@ pub async fn run_now(state: &State, credentials: &CredentialManager, mount: Moun
     if let Err(error) = run_mount(state, credentials, mount).await {
         tracing::warn!(
             reason = error.reason,
+            mount_id = %mount,
+            namespace_id = state.namespace_label(mount),
             "periodic mount task failed; retrying in one minute"
         );
     }
 }
 
-/// Runs every mount's task, even if one fails, and returns the first error.
+/// Runs every mount's task, even if one fails.
 async fn run_all(state: &State, credentials: &CredentialManager) -> Result<(), Error> {
-    let mounts = {
-        let pinned = state.pin_local(Instant::now() + STEP_TIMEOUT).await?;
-        let keys = state.keys.get().ok_or_else(Error::sealed)?;
-        let view = View::root(&pinned.state, &keys.barrier);
-        let bounds = state.ttl.load_full();
-        periodic_mounts(pinned.context(&view, &keys, &bounds, &(), None))?
-    };
-    let mut result = Ok(());
-    for mount in mounts {
-        result = result.and(run_mount(state, credentials, mount).await);
-    }
-    result
+    let mounts = state.all_mounts(periodic_backends()).await?;
+
+    stream::iter(mounts)
+        .for_each_concurrent(CONCURRENT_MOUNTS_MAX, |mount| async move {
+            run_now(state, credentials, mount).await;
+            tokio::task::yield_now().await;
+        })
+        .await;
+
+    Ok(())
 }
 
 async fn run_mount(

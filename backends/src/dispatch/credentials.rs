@@ -3,6 +3,7 @@
 
 use tenure_core::{
     lease::credential::{self, RevocationResult, RoleTtls},
+    mount::with_mount,
     random::Random,
     request_error::RequestError,
     state::{CredentialRecord, Credentials, MountRecord, QueuedCredential, Txn},
@@ -110,27 +111,19 @@ fn with_issuer<T>(
 }
 
 /// Returns the hooks of the mount's backend, if it issues external credentials.
-pub(crate) fn hooks(mount: &MountRecord) -> Option<&'static CredentialHooks> {
+fn hooks(mount: &MountRecord) -> Option<&'static CredentialHooks> {
     Backend::for_mount(mount)?.credentials.as_ref()
 }
 
-/// Runs `f` with the hooks and the scope of the mount with this ID. Returns `None` if the mount no
-/// longer exists or has no hooks.
+/// Runs `f` with the hooks and the scope of the mount with this ID, in the mount's namespace. Returns
+/// `None` if the mount no longer exists or has no hooks.
 pub(crate) fn with_hooks<T>(
     context: Context<'_>,
     id: MountId,
     f: impl FnOnce(&CredentialHooks, &Scope<'_>) -> T,
 ) -> Result<Option<T>, RequestError> {
-    let mounts = context.cache.mounts.singleton(context.view)?;
-    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    let Some(mount) = mounts.find(|mount| mount.id == id) else {
-        return Ok(None);
-    };
-    let scope = Scope {
-        context,
-        caller: None,
-        mount,
-        captures: &[],
-    };
-    Ok(hooks(mount).map(|hooks| f(hooks, &scope)))
+    let result = with_mount(context, id, |context, mount| {
+        hooks(mount).map(|hooks| f(hooks, &Scope::for_mount(context, mount)))
+    })?;
+    Ok(result.flatten())
 }

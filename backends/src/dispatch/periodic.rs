@@ -1,35 +1,25 @@
 //! Periodic backend tasks, which the active node runs on each mount without a caller.
 
 use tenure_core::{
-    mount::identity_mount, random::Random, request_error::RequestError, state::MountRecord,
+    mount::with_mount, random::Random, request_error::RequestError, state::MountRecord,
     token::Context, types::MountId,
 };
 
 use super::route::Planned;
 use crate::framework::{
-    backend::{Backend, EndpointHandler},
+    backend::Backend,
     external_call::ExternalCalls,
     request::{Page, Request, Scope},
     values::Body,
 };
 
-/// Returns the mounts whose backend has a periodic task. `identity` is the only built-in one.
-///
-/// # Errors
-/// Fails if the state cannot be read.
-pub fn periodic_mounts(context: Context<'_>) -> Result<Vec<MountId>, RequestError> {
-    let mounts = context.cache.mounts.singleton(context.view)?;
-    let identity = identity_mount(context.view)?;
-    let mounts = mounts
+/// Returns the backend types that have a periodic task. `identity` is the only built-in one.
+pub fn periodic_backends() -> Vec<&'static str> {
+    crate::ALL
         .iter()
-        .flat_map(|mounts| mounts.iter())
-        .chain([&identity])
-        .filter(|mount| periodic_handler(mount).is_some());
-    Ok(mounts.map(|mount| mount.id).collect())
-}
-
-fn periodic_handler(mount: &MountRecord) -> Option<EndpointHandler> {
-    Backend::for_mount(mount)?.periodic
+        .filter(|backend| backend.periodic.is_some())
+        .map(|backend| backend.name)
+        .collect()
 }
 
 /// Computes the writes for one page of a mount's periodic task. The reply holds the next page's
@@ -45,14 +35,20 @@ pub fn run_periodic(
     random: &mut dyn Random,
     calls: &ExternalCalls,
 ) -> Result<Planned, RequestError> {
-    let mounts = context.cache.mounts.singleton(context.view)?;
-    let identity = identity_mount(context.view)?;
-    let mut mounts = mounts
-        .iter()
-        .flat_map(|mounts| mounts.iter())
-        .chain([&identity]);
-    let mount = mounts.find(|found| found.id == mount);
-    let (Some(mount), Some(run)) = (mount, mount.and_then(periodic_handler)) else {
+    let planned = with_mount(context, mount, |context, mount| {
+        run_task(context, mount, page, random, calls)
+    })?;
+    Ok(planned.transpose()?.unwrap_or_default())
+}
+
+fn run_task(
+    context: Context<'_>,
+    mount: &MountRecord,
+    page: Page<'_>,
+    random: &mut dyn Random,
+    calls: &ExternalCalls,
+) -> Result<Planned, RequestError> {
+    let Some(run) = Backend::for_mount(mount).and_then(|backend| backend.periodic) else {
         return Ok(Planned::default());
     };
 

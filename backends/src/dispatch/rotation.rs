@@ -2,14 +2,15 @@
 //! the outcome of each attempt. The active node makes the external calls.
 
 use tenure_core::{
+    namespace,
     random::Random,
     request_error::RequestError,
-    state::{BackendKey, MountRecord, Txn},
+    state::{BackendKey, Txn},
     token::Context,
     types::{MountId, UnixMillis},
 };
 
-use super::credentials::{hooks, with_hooks};
+use super::credentials::with_hooks;
 use crate::framework::{
     database::DatabaseServer,
     follow_up::{Rotation, RotationOutcome, RotationTarget},
@@ -17,16 +18,18 @@ use crate::framework::{
     request::Scope,
 };
 
-/// Returns the mounts that may have passwords to rotate.
-///
-/// # Errors
-/// Fails if the state cannot be read.
-pub fn mounts_with_passwords(context: Context<'_>) -> Result<Vec<MountId>, RequestError> {
-    let mounts = context.cache.mounts.singleton(context.view)?;
-    let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    let rotates = |mount: &MountRecord| hooks(mount).is_some_and(|hooks| hooks.rotate.is_some());
-    let active_mounts = mounts.filter(|mount| rotates(mount) && !mount.closing);
-    Ok(active_mounts.map(|mount| mount.id).collect())
+/// Returns the backend types that have connections, and passwords to rotate.
+pub fn rotating_backends() -> Vec<&'static str> {
+    crate::ALL
+        .iter()
+        .filter(|backend| {
+            backend
+                .credentials
+                .as_ref()
+                .is_some_and(|hooks| hooks.rotate.is_some())
+        })
+        .map(|backend| backend.name)
+        .collect()
 }
 
 /// Returns the connections in one page of a mount's records, and the cursor for the next page, if
@@ -40,6 +43,10 @@ pub fn connections(
     after: Option<BackendKey>,
 ) -> Result<ScanPage<DatabaseServer>, RequestError> {
     with_rotation_hooks(context, mount, |hooks, scope| {
+        if scope.mount.closing {
+            return Ok((Vec::new(), None));
+        }
+
         (hooks.connections)(scope, after)
     })
 }
@@ -55,6 +62,11 @@ pub fn due_passwords(
     after: Option<BackendKey>,
 ) -> Result<ScanPage<DuePasswords>, RequestError> {
     with_rotation_hooks(context, mount, |hooks, scope| {
+        // A new password would be deleted with the mount, before anyone could read it.
+        if scope.mount.closing || !namespace::is_open(scope.context)? {
+            return Ok((Vec::new(), None));
+        }
+
         (hooks.find_due)(scope, after)
     })
 }
@@ -69,6 +81,10 @@ pub fn begin_rotation(
     random: &mut dyn Random,
 ) -> Result<Option<(Txn, Rotation)>, RequestError> {
     with_rotation_hooks(context, owner.mount, |hooks, scope| {
+        if !namespace::is_open(scope.context)? {
+            return Ok(None);
+        }
+
         (hooks.begin)(scope, owner, random)
     })
 }

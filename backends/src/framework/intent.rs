@@ -3,6 +3,7 @@
 //! interrupted, a later request or task finds the record.
 
 use tenure_core::{
+    mount::with_mount,
     random::Random,
     request_error::RequestError,
     state::{BackendKey, BackendRecord, BackendRows, Txn},
@@ -37,11 +38,8 @@ impl IntentRecord {
     /// # Errors
     /// Fails if the mount no longer exists.
     pub fn plan(&self, context: Context<'_>, random: &mut dyn Random) -> Result<Txn, RequestError> {
-        let mounts = context.cache.mounts.singleton(context.view)?;
-        let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-        if !mounts.any(|mount| mount.id == self.mount) {
-            return Err(NOT_FOUND);
-        }
+        with_mount(context, self.mount, |_, _| ())?.ok_or(NOT_FOUND)?;
+
         let mut txn = Txn::default();
         let barrier = context.view.barrier();
         let key = BackendKey::new(barrier, self.mount, self.kind, &self.name);

@@ -6,6 +6,8 @@ use std::{collections::BTreeMap, mem, num::NonZeroU32};
 use super::{
     ManageMounts, MountError, MountInfo, MountKind, MountPrecondition,
     attributes::{AttributesChange, storable_attributes},
+    index,
+    removal::delete_data,
     table::{MountTable, is_built_in, is_reserved},
 };
 use crate::{
@@ -13,10 +15,11 @@ use crate::{
     event::record_secret_event,
     identity::alias_case,
     lease::{self, credential},
+    namespace,
     random::{Random, array},
     state::{
-        AuditNonHmacKeys, BackendRows, KvConfigs, KvMetadatas, KvVersions, MountAttributes,
-        MountRecord, RoleTokenType, SecretEvent, SecretNames, Secrets, Txn, UserLockout, range_of,
+        AuditNonHmacKeys, DeletionQueue, MountAttributes, MountRecord, PendingDeletion,
+        RoleTokenType, SecretEvent, Txn, UserLockout,
     },
     token::{Context, Permit, Plan, TokenError, revoke_path},
     types::{
@@ -117,6 +120,13 @@ pub fn mount(
     let context = permit.context;
     let mut table = MountTable::load(context.view)?;
     table.check_free("path", &new.path, new.kind)?;
+
+    if is_in_child_namespace(context, &new.path)? {
+        let problem = "starts with the name of a child namespace; choose another path, or send the \
+                       request in that namespace";
+        return Err(MountError::argument("path", problem));
+    }
+
     if table.mounts().len() >= MOUNTS_MAX {
         return Err(MountPrecondition::TooMany.into());
     }
@@ -153,6 +163,7 @@ pub fn mount(
     table.check_size(context.view)?;
 
     let mut txn = Txn::default();
+    index::add(context.view, &mut txn, &response.mount, random)?;
     table.store(context.view, &mut txn, random)?;
     Ok(Plan { txn, response })
 }
@@ -160,8 +171,8 @@ pub fn mount(
 /// Unmounts a backend and deletes its data. The response is whether the mount existed.
 ///
 /// Unmounting an auth method revokes the tokens that it issued. A mount with credentials in
-/// external systems is only marked as closing, and its leases are revoked. [`finish_unmounts`]
-/// deletes it after the last credential is gone.
+/// external systems is only marked as closing, and its leases are revoked.
+/// [`super::finish_unmounts`] deletes it after the last credential is gone.
 pub fn unmount(
     permit: &Permit<'_, ManageMounts>,
     path: &Path,
@@ -185,11 +196,14 @@ pub fn unmount(
     if has_credentials(context, table.mounts().get(index))? {
         if let Some(mount) = table.mounts_mut().get_mut(index) {
             mount.closing = true;
+            if !context.namespace().is_root() {
+                txn.insert_key::<DeletionQueue>(&PendingDeletion::Mount(mount.id));
+            }
         }
         txn.append(revoke_leases(context, path, random)?);
     } else {
         let removed = table.mounts_mut().remove(index);
-        delete_data(&mut txn, &removed);
+        delete_data(context.view, &mut txn, std::slice::from_ref(&removed))?;
         if removed.kind() == MountKind::Auth {
             revoke_tokens(context, &mut txn, path, random)?;
         }
@@ -206,20 +220,19 @@ pub fn unmount(
 /// revision before the replacement.
 fn notify_watchers(context: Context<'_>, txn: &mut Txn, path: &Path) {
     if MountKind::for_path(path) == MountKind::Secrets {
-        record_secret_event(context.view, txn, SecretEvent::MountChanged(path.clone()));
+        record_secret_event(
+            context.view,
+            txn,
+            SecretEvent::MountChanged(context.namespace().clone(), path.clone()),
+        );
     }
 }
 
-/// Deletes a mount's data. Concurrent writes to the mount have read the mount table, so they fail
-/// their conflict check and are retried.
-fn delete_data(txn: &mut Txn, removed: &MountRecord) {
-    let id = removed.id.as_bytes();
-    txn.delete_range(range_of::<SecretNames>(id));
-    txn.delete_range(range_of::<Secrets>(id));
-    txn.delete_range(range_of::<KvMetadatas>(id));
-    txn.delete_range(range_of::<KvVersions>(id));
-    txn.delete::<KvConfigs>(&removed.id);
-    txn.delete_range(range_of::<BackendRows>(id));
+/// Returns whether `path` starts with the name of a child namespace. If not, the transaction conflicts
+/// with the creation of that namespace.
+fn is_in_child_namespace(context: Context<'_>, path: &Path) -> Result<bool, MountError> {
+    let first = path.segments().next().unwrap_or_default();
+    Ok(namespace::child(context, first)?.is_some())
 }
 
 fn has_credentials(context: Context<'_>, mount: Option<&MountRecord>) -> Result<bool, MountError> {
@@ -252,38 +265,6 @@ pub fn waits_for_credentials(
         .and_then(|index| table.mounts().get(index));
     let waits = has_credentials(context, mount)?;
     Ok(mount.filter(|_| waits).map(|mount| mount.id))
-}
-
-/// Deletes closing mounts that have no external credentials left. Returns an empty transaction if
-/// there are none.
-///
-/// # Errors
-/// Storage cannot be read, or the mount table cannot be encrypted.
-pub fn finish_unmounts(context: Context<'_>, random: &mut dyn Random) -> Result<Txn, MountError> {
-    let mut txn = Txn::default();
-    let known = context.cache.mounts.singleton(context.view)?;
-    let mut known = known.iter().flat_map(|mounts| mounts.iter());
-    if !known.any(|mount| mount.closing) {
-        return Ok(txn);
-    }
-
-    let mut table = MountTable::load(context.view)?;
-    let mut removed = Vec::new();
-    for mount in table.mounts().iter().filter(|mount| mount.closing) {
-        if !has_credentials(context, Some(mount))? {
-            delete_data(&mut txn, mount);
-            removed.push(mount.id);
-        }
-    }
-
-    if !removed.is_empty() {
-        table
-            .mounts_mut()
-            .retain(|mount| !removed.contains(&mount.id));
-        table.store(context.view, &mut txn, random)?;
-    }
-
-    Ok(txn)
 }
 
 /// Updates a mount's settings.
@@ -360,6 +341,14 @@ pub fn remount(
     to: Path,
     random: &mut dyn Random,
 ) -> Result<Plan<MountInfo>, MountError> {
+    for (field, path) in [("from", from), ("to", &to)] {
+        if is_in_child_namespace(permit.context, path)? {
+            let problem = "is in a child namespace; a mount can be moved only within its namespace, \
+                           by a request in that namespace";
+            return Err(MountError::argument(field, problem));
+        }
+    }
+
     let mut plan = edit(permit, from, random, |table, record| {
         table.check_free("to", &to, record.kind())?;
         record.moved_from = Some(std::mem::replace(&mut record.path, to));

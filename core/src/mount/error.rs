@@ -8,7 +8,7 @@ use crate::{
     token::{ErrorKind, TokenError},
     types::{
         Path,
-        limits::{MOUNT_TABLE_BYTES_MAX, MOUNTS_MAX},
+        limits::{MOUNT_TABLE_BYTES_MAX, MOUNTS_MAX, TENANT_MOUNTS_MAX},
     },
 };
 
@@ -55,6 +55,11 @@ pub enum MountPrecondition {
     /// The mount table is full.
     #[error("the limit of {MOUNTS_MAX} mounts has been reached")]
     TooMany,
+    /// The namespaces have too many mounts together.
+    #[error(
+        "the cluster's limit of {TENANT_MOUNTS_MAX} mounts outside the root namespace has been reached"
+    )]
+    TooManyInCluster,
     /// The record that holds all mounts would exceed its size limit.
     #[error(
         "the mount table would exceed its limit of {MOUNT_TABLE_BYTES_MAX} bytes; remove unused \
@@ -101,7 +106,9 @@ impl MountError {
             Self::FailedPrecondition(condition) => match condition {
                 MountPrecondition::BuiltIn => "BUILT_IN_MOUNT",
                 MountPrecondition::Downgrade => "KV_DOWNGRADE",
-                MountPrecondition::TooMany | MountPrecondition::TableTooLarge => "TOO_MANY_MOUNTS",
+                MountPrecondition::TooMany
+                | MountPrecondition::TooManyInCluster
+                | MountPrecondition::TableTooLarge => "TOO_MANY_MOUNTS",
             },
             Self::Token(error) => error.reason(),
         }

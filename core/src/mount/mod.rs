@@ -9,8 +9,10 @@ mod attributes;
 mod built_in;
 mod change;
 mod error;
+mod index;
 mod info;
 mod kind;
+mod removal;
 mod route;
 mod table;
 
@@ -21,13 +23,16 @@ pub use built_in::{
     LOGIN_MFA, PASSWORD_POLICIES, PLUGIN_RELOAD, TOOLS, built_in_id, identity_mount, token_mount,
 };
 pub use change::{
-    LockoutChange, MountChange, NewMount, finish_unmounts, mount, remount, tune, unmount,
-    waits_for_credentials,
+    LockoutChange, MountChange, NewMount, mount, remount, tune, unmount, waits_for_credentials,
 };
 pub use error::{MountError, MountPrecondition};
-pub use info::{MountInfo, list, list_public, lookup_action, read};
+pub use index::{MountPage, all_mounts, index_identity_mount, namespace_of, with_mount};
+pub use info::{MountInfo, list, list_public, lookup_action, lookup_namespace, read};
 pub use kind::MountKind;
+pub(crate) use removal::{delete_built_in, delete_some};
+pub use removal::{drained_mounts, finish_unmounts};
 pub use route::{Route, SharedMount, mount_for_id, mount_for_path, route};
+pub(crate) use table::RESERVED;
 
 #[cfg(test)]
 mod tests;

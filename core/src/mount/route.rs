@@ -75,7 +75,7 @@ pub fn mount_for_path(context: Context<'_>, path: &Path) -> Result<Option<Shared
     Ok(resolve_mount(context, path)?.map(|(mount, _)| mount))
 }
 
-/// Returns the mount with this ID, unless it is built in or has been removed.
+/// Returns this namespace's mount with this ID, unless it is built in or has been removed.
 ///
 /// # Errors
 /// Fails if storage cannot be read.

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// First path segments under which secrets engines cannot be mounted.
-const RESERVED: [&str; 5] = ["audit", "auth", CUBBYHOLE, IDENTITY, "sys"];
+pub(crate) const RESERVED: [&str; 5] = ["audit", "auth", CUBBYHOLE, IDENTITY, "sys"];
 
 /// The last segment of the policy paths that authorize tuning.
 const TUNE: &str = "tune";

@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use super::name::is_valid;
 use crate::{
     barrier::NameHash,
-    state::{NamespaceNames, NamespaceRecord, Namespaces, ReadError, View},
+    state::{NamespaceNames, NamespaceRecord, Namespaces, ReadError, Row, View},
     token::Context,
-    types::{NamespaceId, limits::NAMESPACE_NAME_BYTES_MAX, split_segments},
+    types::{NamespaceId, split_segments},
 };
 
 /// Returns the key of a child of the view's namespace in [`NamespaceNames`].
@@ -31,7 +32,7 @@ pub fn find(view: &View<'_>, id: NamespaceId) -> Result<Option<NamespaceRecord>,
 /// # Errors
 /// Fails if storage cannot be read.
 pub fn child(context: Context<'_>, name: &str) -> Result<Option<Arc<NamespaceRecord>>, ReadError> {
-    if name.len() > NAMESPACE_NAME_BYTES_MAX {
+    if !is_valid(name) {
         return Ok(None);
     }
 
@@ -43,10 +44,41 @@ pub fn child(context: Context<'_>, name: &str) -> Result<Option<Arc<NamespaceRec
 }
 
 fn read_child(view: &View<'_>, name: &str) -> Result<Option<Arc<NamespaceRecord>>, ReadError> {
+    Ok(child_row(view, name)?.map(|row| Arc::new(row.value)))
+}
+
+/// Like [`child`], but returns the row, for an update.
+pub(super) fn child_row(view: &View<'_>, name: &str) -> Result<Option<Row<Namespaces>>, ReadError> {
     match view.get::<NamespaceNames>(&name_key(view, name))? {
-        Some(row) => Ok(find(view, row.value.id())?.map(Arc::new)),
+        Some(row) => view.get::<Namespaces>(&row.value.id()),
         None => Ok(None),
     }
+}
+
+/// Returns the deepest descendant of the context's namespace whose path, with its trailing slash, is a
+/// prefix of `path`. Also returns the rest of the path.
+///
+/// # Errors
+/// Fails if storage cannot be read.
+pub fn split<'p>(
+    context: Context<'_>,
+    mut path: &'p str,
+) -> Result<(Option<Arc<NamespaceRecord>>, &'p str), ReadError> {
+    let mut found: Option<Arc<NamespaceRecord>> = None;
+
+    while let Some((name, rest)) = path.split_once('/') {
+        let parent = found
+            .as_ref()
+            .map_or(context.namespace(), |record| &record.namespace);
+        let Some(record) = context.in_namespace(parent, |context| child(context, name))? else {
+            break;
+        };
+
+        found = Some(record);
+        path = rest;
+    }
+
+    Ok((found, path))
 }
 
 /// Returns the descendant of the context's namespace at `path`, which may end in a slash. An empty

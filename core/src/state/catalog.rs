@@ -69,14 +69,14 @@ catalog! {
 
         // Keyed by a mount, which belongs to one namespace.
         SecretNames Secrets KvMetadatas KvVersions KvConfigs BackendRows CredentialQueue KvDeletions
-        MountNamespaces
+        MountNamespaces MountsByType
 
         // Keyed by a token, whose record has its namespace.
         Tokens TokenChildren Tombstones OrphanMarkers Cubbyholes CubbyholeSecrets Dedupes
         OrphansByCreator
 
         // Each row stores its namespace, or refers to a record that does.
-        Namespaces TimeIndex Events SecretEvents EntityTombstones
+        Namespaces DeletionQueue TimeIndex Events SecretEvents EntityTombstones
 
         // The cluster's own.
         SealConfigs Keyrings RootKeys ExpirationHolds RotationConfigs ShareDigestSets

@@ -1,4 +1,4 @@
-//! Table `mount`: all mounts except the built-in ones.
+//! Table `mount`: a namespace's mounts, except the built-in ones.
 //!
 //! - Key: fixed.
 //! - Value (encrypted): all mounts, sorted by path. Every request that is routed to a mount reads

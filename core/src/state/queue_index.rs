@@ -22,12 +22,17 @@ use std::{
 use bytes::Bytes;
 
 use super::{
-    CleanupQueue, CredentialQueue, KvDeletions, Store, StoreError, StoredRecord, TAG, Table,
-    successor,
+    CleanupQueue, CredentialQueue, DeletionQueue, KvDeletions, Store, StoreError, StoredRecord,
+    TAG, Table, successor,
 };
 use crate::shared_map::SharedMap;
 
-const TABLES: [u8; 3] = [CleanupQueue::ID, CredentialQueue::ID, KvDeletions::ID];
+const TABLES: [u8; 4] = [
+    CleanupQueue::ID,
+    CredentialQueue::ID,
+    DeletionQueue::ID,
+    KvDeletions::ID,
+];
 /// The limit on keys, and on ranges. Beyond it, the index starts again. A scan that continues past
 /// an older, unlisted row reads the store from there.
 const ENTRIES_MAX: usize = if cfg!(test) { 8 } else { 4_096 };

@@ -11,9 +11,10 @@ use tenure_proto::state as proto;
 use zeroize::Zeroizing;
 
 use super::{
-    ReadError, View,
+    ReadError, SharedTable, Txn, View,
     table::{FORMAT, Table, known_format},
 };
+use crate::types::Namespace;
 
 /// The table of row counts.
 pub enum RowCounts {}
@@ -25,6 +26,20 @@ impl RowCounts {
     /// Fails if the state cannot be read.
     pub fn for_table<T: Table>(view: &View<'_>) -> Result<u64, ReadError> {
         Ok(view.get::<Self>(&T::ID)?.map_or(0, |row| row.value))
+    }
+
+    /// Returns the row count of a shared table, which the root namespace stores.
+    pub(crate) fn in_cluster<T: SharedTable>(view: &View<'_>) -> Result<u64, ReadError> {
+        Self::for_table::<T>(&view.in_namespace(&Namespace::ROOT))
+    }
+
+    /// Sets the result of [`Self::in_cluster`].
+    pub(crate) fn set_in_cluster<T: SharedTable>(view: &View<'_>, txn: &mut Txn, count: u64) {
+        let root = view.in_namespace(&Namespace::ROOT);
+        match count {
+            0 => txn.delete_in::<Self>(&root, &T::ID),
+            _ => txn.insert_plain_in::<Self>(&root, &T::ID, &count),
+        }
     }
 }
 

@@ -14,7 +14,7 @@ mod selection;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use tenure_backends::{connections, database::DatabaseServer, mounts_with_passwords};
+use tenure_backends::{connections, database::DatabaseServer, rotating_backends};
 use tenure_core::{
     state::{
         ConnectionKey, ExpirationHolds, OrphanSearch, OrphanSearches, RestoreMarks, Txn, View,
@@ -172,6 +172,7 @@ impl SearchTask {
             let Some(server) = servers.get(&connection) else {
                 tracing::warn!(
                     mount_id = %connection.mount,
+                    namespace_id = self.state.namespace_label(connection.mount),
                     connection_hash = hex::encode(connection.name.as_bytes()),
                     "a database connection was deleted before it was searched; drop its users \
                      without a lease by hand"
@@ -187,6 +188,7 @@ impl SearchTask {
                 }
                 Err(problem) => tracing::warn!(
                     problem,
+                    namespace_id = self.state.namespace_label(connection.mount),
                     "failed to drop database users without a lease; some may remain"
                 ),
             }
@@ -195,12 +197,12 @@ impl SearchTask {
         Ok(())
     }
 
-    /// Returns the database connections of all mounts.
+    /// Returns the database connections of all mounts, in all namespaces. [`Self::begin`] has
+    /// confirmed that the local state includes the restore.
     async fn servers(&self) -> Result<BTreeMap<ConnectionKey, DatabaseServer>, Error> {
-        let mounts = self.read_state(|context| Ok(mounts_with_passwords(context)?));
         let mut servers = BTreeMap::new();
 
-        for mount in mounts.await? {
+        for mount in self.state.all_mounts(rotating_backends()).await? {
             let mut after = None;
             loop {
                 let page = self.read_state(|context| Ok(connections(context, mount, after)?));
@@ -287,6 +289,7 @@ impl SearchTask {
                 let dropped = results.iter().filter(|refused| refused.is_none()).count();
                 tracing::info!(
                     users_dropped = dropped,
+                    namespace_id = self.state.namespace_label(server.connection.mount),
                     "dropped database users without a lease"
                 );
 

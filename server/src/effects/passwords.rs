@@ -16,12 +16,12 @@ use tenure_backends::{
     database::{DatabaseCall, DatabaseOperation, DatabaseOutcome},
     due_passwords, finish_rotation,
     follow_up::{Rotation, RotationOutcome, RotationTarget},
-    mounts_with_passwords,
+    rotating_backends,
 };
 use tenure_core::{
     lease::credential::ChangeOutcome,
     state::{ConnectionKey, ExpirationHolds, Txn, View},
-    types::limits::CREDENTIAL_ISSUE_MS_MAX,
+    types::{MountId, limits::CREDENTIAL_ISSUE_MS_MAX},
 };
 use tokio::{
     task::JoinSet,
@@ -144,46 +144,52 @@ impl PasswordRotator {
         // After a restore, the cluster that the snapshot came from may still be using these
         // passwords. Do not rotate them until an operator resumes lease expiration, which the
         // restore paused.
-        let mounts = self.deps.read_state(|context| {
-            let is_expiration_paused = context.view.peek_row::<ExpirationHolds>(&())?.is_some();
-            if is_expiration_paused {
-                Ok(Vec::new())
-            } else {
-                Ok(mounts_with_passwords(context)?)
-            }
-        });
-
-        for mount in mounts.await? {
-            let mut after = None;
-            loop {
-                let page = self
-                    .deps
-                    .read_state(|context| Ok(due_passwords(context, mount, after)?));
-                let (due, next_page) = page.await?;
-                for mut due in due {
-                    let connection = due.server.connection;
-                    let now = Instant::now();
-                    due.targets
-                        .retain(|target| self.backoffs.can_retry(target, now));
-                    if due.targets.is_empty() {
-                        continue;
-                    }
-
-                    if self.busy_connections.len() < PASSWORD_CONNECTIONS_MAX
-                        && self.busy_connections.insert(connection)
-                    {
-                        self.tasks.spawn(self.deps.clone().rotate_all(due));
-                    }
-                }
-
-                if next_page.is_none() {
-                    break;
-                }
-                after = next_page;
-            }
+        let hold = self
+            .deps
+            .read_state(|context| Ok(context.view.peek_revision::<ExpirationHolds>(&())?));
+        if hold.await?.is_some() {
+            return Ok(());
         }
 
-        Ok(())
+        // A mount that cannot be read must not keep the others from being scanned.
+        let mounts = self.deps.state.all_mounts(rotating_backends()).await?;
+        let mut result = Ok(());
+        for mount in mounts {
+            result = result.and(self.scan_mount(mount).await);
+            tokio::task::coop::consume_budget().await;
+        }
+
+        result
+    }
+
+    async fn scan_mount(&mut self, mount: MountId) -> Result<(), Error> {
+        let mut after = None;
+        loop {
+            let page = self
+                .deps
+                .read_state(|context| Ok(due_passwords(context, mount, after)?));
+            let (due, next_page) = page.await?;
+            for mut due in due {
+                let connection = due.server.connection;
+                let now = Instant::now();
+                due.targets
+                    .retain(|target| self.backoffs.can_retry(target, now));
+                if due.targets.is_empty() {
+                    continue;
+                }
+
+                if self.busy_connections.len() < PASSWORD_CONNECTIONS_MAX
+                    && self.busy_connections.insert(connection)
+                {
+                    self.tasks.spawn(self.deps.clone().rotate_all(due));
+                }
+            }
+
+            if next_page.is_none() {
+                return Ok(());
+            }
+            after = next_page;
+        }
     }
 }
 
@@ -228,6 +234,7 @@ impl RotationDeps {
                 tracing::warn!(
                     reason = error.reason,
                     problem = error.message,
+                    namespace_id = self.state.namespace_label(connection.mount),
                     "scheduled password rotation failed; will retry"
                 );
             }
@@ -427,7 +434,7 @@ fn verified_outcome(
 
 #[cfg(test)]
 mod tests {
-    use tenure_core::{random::Random, types::MountId};
+    use tenure_core::random::Random;
 
     use super::*;
 

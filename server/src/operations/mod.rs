@@ -68,6 +68,19 @@ macro_rules! pagination {
     };
 }
 
+/// Implements the methods of a call whose `path` may start with namespaces.
+macro_rules! routed_path {
+    () => {
+        fn routed_path(&self) -> Option<&str> {
+            Some(&self.path)
+        }
+
+        fn routed_path_mut(&mut self) -> Option<&mut String> {
+            Some(&mut self.path)
+        }
+    };
+}
+
 mod audit;
 mod auth;
 mod backup;
@@ -83,6 +96,7 @@ mod lease;
 mod lease_list;
 mod members;
 mod mount;
+mod namespace;
 mod policy;
 mod quota;
 mod recovery_unseal;

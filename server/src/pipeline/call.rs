@@ -9,7 +9,7 @@ use tenure_backends::external_call::ExternalCalls;
 use tenure_core::{
     state::Urgency,
     token::{self, Action, CallerToken, Permit, authorize},
-    types::TokenId,
+    types::{Namespace, TokenId},
 };
 use tenure_proto::Rpc;
 use tokio::time::Instant;
@@ -95,6 +95,37 @@ pub trait Call: Rpc {
         &self,
         _scope: &UnauthenticatedScope<'_>,
     ) -> Option<UnauthenticatedPlan<Self::Answer>> {
+        None
+    }
+
+    /// Whether the call is available outside the root namespace.
+    const IN_NAMESPACES: bool = false;
+
+    /// Returns the namespace to run in instead of the requested one, which is the context's. The caller
+    /// is authenticated and authorized afterwards, in that namespace.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    fn select_namespace(
+        &self,
+        _context: token::Context<'_>,
+        _token: Option<&TokenId>,
+    ) -> Result<Option<Namespace>, Error> {
+        Ok(None)
+    }
+
+    /// Returns whether the call is available in a namespace that is being deleted.
+    fn runs_in_closing_namespace(&self, _context: token::Context<'_>) -> bool {
+        false
+    }
+
+    /// Returns the request's path, if a client may start it with namespaces.
+    fn routed_path(&self) -> Option<&str> {
+        None
+    }
+
+    /// Like [`routed_path`](Self::routed_path), for removing those namespaces.
+    fn routed_path_mut(&mut self) -> Option<&mut String> {
         None
     }
 
@@ -218,6 +249,7 @@ fn service_prefix(method: &str) -> &'static str {
         Some("PolicyService") => "sys/policies",
         Some("QuotaService") => "sys/quotas",
         Some("MountService") => "sys/mounts",
+        Some("NamespaceService") => "sys/namespaces",
         Some("WrappingService") => "sys/wrapping",
         _ => "sys",
     }
@@ -249,6 +281,8 @@ pub struct ListOptions {
 pub struct Scope<'a> {
     /// The state, revocations, TTL limits and cluster time.
     pub context: token::Context<'a>,
+    /// The namespace that the request names. The context's differs if the call has selected another.
+    pub requested: &'a Namespace,
     /// The authenticated caller.
     pub caller: &'a CallerToken,
     /// The request's deadline.

@@ -193,6 +193,10 @@ impl MessageReader<'_> {
                     }
                 }
             }
+            ("PatchNamespaceRequest", "remove_keys" | "remove_all") => {
+                let origin = Origin::Implied;
+                self.add("custom_metadata", &json!({}), FieldKind::Map, origin);
+            }
             // A star is a wildcard in a rule, but a token stores it as a dash.
             ("CreateTokenRequest", "display_name") => {
                 add(name, &json.as_str().unwrap_or_default().replace('*', "-"));

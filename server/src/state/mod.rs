@@ -7,6 +7,7 @@ mod commit;
 mod contention;
 mod expiry_wait;
 mod keys;
+mod mounts;
 mod observer;
 mod rate_limits;
 pub mod read_errors;

@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use tenure_core::{
-    state::{AccessRevisions, CleanupQueue, CredentialQueue, QueueIndex, TimeIndex},
+    state::{AccessRevisions, CleanupQueue, CredentialQueue, DeletionQueue, QueueIndex, TimeIndex},
     token::Revocations,
 };
 use tenure_raft::state::{AppliedBatch, ApplyObserver, Change, Derived, State};
@@ -107,7 +107,7 @@ impl ApplyObserver for StateObserver {
         }
 
         let has_cleanup_task = applied.changes.iter().any(|change| match change {
-            Change::Put { key, .. } => CleanupQueue::owns_key(key),
+            Change::Put { key, .. } => CleanupQueue::owns_key(key) || DeletionQueue::owns_key(key),
             _ => false,
         });
         if has_cleanup_task {

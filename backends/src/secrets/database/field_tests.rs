@@ -156,7 +156,7 @@ fn an_unlimited_or_large_pool_is_capped_and_reads_back_as_written() {
         let details = &cluster.read("db/config/pg").unwrap()["connection_details"];
         assert_eq!(details["max_open_connections"], read);
         let checked = cluster.commit(|context, _| {
-            let mount = crate::mounts_with_passwords(context)?[0];
+            let mount = tenure_core::mount::all_mounts(context, "database", None)?.mounts[0];
             let (servers, _) = crate::connections(context, mount, None)?;
             assert_eq!(servers[0].connections_max, pool_size);
             let txn = Default::default();

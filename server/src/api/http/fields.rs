@@ -1,6 +1,8 @@
 //! The body fields of a route, in the types of gRPC messages. The backends' [`Values`] parses them,
 //! so a value means the same on every path. Each getter fails if the value has the wrong type.
 
+use std::collections::BTreeMap;
+
 use prost_types::Duration;
 use tenure_backends::{Values, fields::Field, json};
 use tenure_core::types::text;
@@ -83,6 +85,16 @@ impl Fields {
         Ok(entries
             .map(|(name, value)| (name, value.unwrap_or_default()))
             .collect())
+    }
+
+    /// Returns a map of strings, in which `null` is `None`.
+    pub fn nullable_map(&self, field: &Field) -> Result<BTreeMap<String, Option<String>>, Error> {
+        Ok(self.0.map(field)?.unwrap_or_default())
+    }
+
+    /// Returns whether a field was sent as `null`.
+    pub fn is_null(&self, field: &Field) -> bool {
+        self.0.iter().any(|entry| entry == (field.name, "null"))
     }
 
     /// Returns the members of a nested object.

@@ -28,6 +28,7 @@ mod logical;
 mod metrics;
 mod mount_fields;
 mod mounts;
+mod namespaces;
 mod ocsp;
 mod policies;
 mod query;
@@ -58,7 +59,6 @@ use http::{
     uri::PathAndQuery,
 };
 use tenure_edge::listen::RequestId;
-use tenure_edge::listen::check_namespace;
 use tonic::{Code, Status, body::Body, metadata::MetadataMap};
 
 use self::{
@@ -75,7 +75,7 @@ use self::{
 pub use self::{
     error::error_response,
     route::Operation,
-    route_table::{declared_fields, pattern_of, patterns},
+    route_table::{declared_fields, has_own_route, pattern_of, patterns},
     wrapping::render,
 };
 use super::Services;
@@ -83,7 +83,7 @@ use crate::{
     audit::IncomingRequest,
     error::Error,
     operations::Refused,
-    pipeline::{CallOptions, ListWindow, RawParameters},
+    pipeline::{CallOptions, ListWindow, RawParameters, is_misrouted},
 };
 
 /// The header for an idempotency key, equivalent to `request_id` in gRPC.
@@ -110,6 +110,7 @@ async fn serve(
         Err(error) => return reject(services, &caller, Refused::from_error(&error)).await,
     };
 
+    let namespace = caller.namespace()?;
     let options = caller.options(input.window.clone());
     let response = pipeline.call(caller.into_request(call), options).await?;
     let (headers, response, _) = response.into_parts();
@@ -120,7 +121,7 @@ async fn serve(
 
     reply.add_rate_limits(&headers);
     if let (route::LOGICAL, Some(path)) = (input.pattern, input.capture()) {
-        reply.set_mount_type(|| logical::mount_type(&pipeline.state, path));
+        reply.set_mount_type(|| logical::mount_type(&pipeline.state, &namespace, path));
     } else if input.pattern.starts_with("/v1/auth/token/") {
         reply.set_mount_type(|| "token".to_owned());
     }
@@ -140,12 +141,16 @@ pub async fn handle_request(services: Arc<Services>, request: Request<Body>) -> 
     let id = request.extensions().get::<RequestId>().copied();
     let is_head = request.method() == Method::HEAD;
     let uri = request.uri().clone();
-    let reply = match dispatch(Arc::clone(&services), request).await {
+    let mut pattern = None;
+    let reply = match dispatch(Arc::clone(&services), request, &mut pattern).await {
         Ok(reply) => reply,
         Err(status) => {
             match error::needs_redirect(&status).then(|| redirect_to_active(&services, &uri)) {
                 Some(Some(reply)) => reply,
-                _ => error_reply(&status, leases::current_pattern(pattern_of(uri.path()))),
+                _ => {
+                    let pattern = pattern.unwrap_or_else(|| pattern_of(uri.path()));
+                    error_reply(&status, leases::current_pattern(pattern))
+                }
             }
         }
     };
@@ -179,7 +184,12 @@ pub fn logical_path(raw: &str) -> String {
     path.strip_prefix("/v1/").unwrap_or(&path).to_owned()
 }
 
-async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Reply, Status> {
+/// Reads and serves a request. If its path starts with a namespace, sets `pattern` to that of its route.
+async fn dispatch(
+    services: Arc<Services>,
+    request: Request<Body>,
+    pattern: &mut Option<&'static str>,
+) -> Result<Reply, Status> {
     let (parts, body) = request.into_parts();
     let ocsp_uri = ocsp::rewrite_get(&parts.method, &parts.uri);
     let uri = ocsp_uri.as_ref().unwrap_or(&parts.uri);
@@ -199,11 +209,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         return Ok(unsupported_method(&parts.method));
     };
     let path = route::canonical(uri.path())?;
-    check_namespace(&parts.headers)?;
 
-    let content_type = parts.headers.get(CONTENT_TYPE).cloned();
-    let accept = parts.headers.get(ACCEPT).cloned();
-    let request_id = parts.headers.get(REQUEST_ID_HEADER).cloned();
     let caller = HttpCaller {
         metadata: MetadataMap::from_headers(parts.headers),
         extensions: parts.extensions,
@@ -211,8 +217,8 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         raw_parameters: None,
     };
 
-    let found = route_table::find(operation, &path);
-    if let RouteMatch::Route(entry, _) = &found
+    if caller.path.starts_with("sys/")
+        && let RouteMatch::Route(entry, _) = route_table::find(operation, &path)
         && let Handler::Streamed(handler) = entry.handler
     {
         return handler(services, caller, body).await;
@@ -225,33 +231,86 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         _ => Bytes::new(),
     };
 
-    if operation == Operation::Write && path.ends_with('/') {
-        let error = Error::invalid_argument("cannot write to a path that ends in a slash");
-        return reject(&services, &caller, Refused::from_error(&error)).await;
+    let request = ReceivedRequest {
+        caller,
+        operation,
+        path,
+        query,
+        bytes,
+    };
+    let copy = services
+        .pipeline
+        .may_misroute()
+        .then(|| Box::new(request.clone()));
+    match (route_request(&services, request, pattern).await, copy) {
+        (Err(status), Some(copy)) if is_misrouted(&status) => {
+            services.pipeline.catch_up(&copy.caller.extensions).await?;
+            *pattern = None;
+            Box::pin(route_request(&services, *copy, pattern)).await
+        }
+        (result, _) => result,
     }
+}
 
-    let (entry, captures) = match found {
-        RouteMatch::Route(entry, captures) => (entry, captures),
-        RouteMatch::UnsupportedOperation if operation == Operation::Head => {
-            return Ok(unsupported_method(&parts.method));
-        }
-        RouteMatch::UnsupportedOperation => {
-            return reject(&services, &caller, Refused::unsupported_operation()).await;
-        }
-        RouteMatch::NoRoute => return reject(&services, &caller, Refused::no_route()).await,
+/// A request whose body has been read.
+#[derive(Clone)]
+struct ReceivedRequest {
+    caller: HttpCaller,
+    operation: Operation,
+    /// The canonical path, including `/v1/`.
+    path: String,
+    query: QueryParams,
+    bytes: Bytes,
+}
+
+/// Finds a request's namespace and its route there, and serves it.
+async fn route_request(
+    services: &Arc<Services>,
+    request: ReceivedRequest,
+    pattern: &mut Option<&'static str>,
+) -> Result<Reply, Status> {
+    let operation = request.operation;
+    let full_bytes = request.caller.path.len();
+    let caller = request
+        .caller
+        .enter_namespace(&services.pipeline, operation);
+
+    let has_prefix = caller.path.len() < full_bytes;
+    let path = if has_prefix {
+        format!("/v1/{}", caller.path)
+    } else {
+        request.path
     };
 
+    if operation == Operation::Write && path.ends_with('/') {
+        let error = Error::invalid_argument("cannot write to a path that ends in a slash");
+        return reject(services, &caller, Refused::from_error(&error)).await;
+    }
+
+    let (entry, captures) = match route_table::find(operation, &path) {
+        RouteMatch::Route(entry, captures) => (entry, captures),
+        RouteMatch::UnsupportedOperation if operation == Operation::Head => {
+            return Ok(unsupported_method(&Method::HEAD));
+        }
+        RouteMatch::UnsupportedOperation => {
+            return reject(services, &caller, Refused::unsupported_operation()).await;
+        }
+        RouteMatch::NoRoute => return reject(services, &caller, Refused::no_route()).await,
+    };
+    *pattern = has_prefix.then_some(entry.route.pattern);
+
+    let headers = caller.metadata.as_ref();
     let request = RoutedRequest {
         operation,
         entry,
         captures,
-        query,
-        bytes,
-        content_type,
-        accept,
-        request_id,
+        query: request.query,
+        bytes: request.bytes,
+        content_type: headers.get(CONTENT_TYPE).cloned(),
+        accept: headers.get(ACCEPT).cloned(),
+        request_id: headers.get(REQUEST_ID_HEADER).cloned(),
     };
-    call_handler(services, caller, request).await
+    call_handler(Arc::clone(services), caller, request).await
 }
 
 /// Decodes a request's parameters and passes them to its route's handler.
@@ -265,7 +324,10 @@ async fn call_handler(
 
     match (entry.handler, request.body_fields()) {
         (Handler::Unauthenticated(handler), fields) => {
+            // Status requests ignore the namespace.
             if request.operation == Operation::Write {
+                caller.namespace()?.require_root()?;
+
                 let path = entry.route.pattern.trim_start_matches("/v1/");
                 IncomingRequest::begin(&caller.extensions, &services.pipeline.audit, path).await;
             }
@@ -280,10 +342,8 @@ async fn call_handler(
             let input = request.into_input(fields, &caller);
             handler(services, caller.clone(), input).await
         }
-        // Unreachable in practice: `dispatch` serves streamed routes.
-        (Handler::Streamed(_), Ok(_)) => {
-            reject(&services, &caller, Refused::unsupported_operation()).await
-        }
+        // `dispatch` serves streamed routes, unless the path starts with a namespace.
+        (Handler::Streamed(_), _) => Err(Error::root_namespace_only().into()),
         (_, Err(error)) => reject(&services, &caller, Refused::from_error(&error)).await,
     }
 }

@@ -12,7 +12,7 @@ use tenure_core::{
     lease::credential::{self, RevocationResult},
     mount,
     state::{ConnectionKey, Credentials as Records, QueuedCredential, RevocationStage, View},
-    types::UnixMillis,
+    types::{MountId, UnixMillis},
 };
 use tokio::{
     task::JoinSet,
@@ -117,7 +117,7 @@ impl RevocationWorker {
     /// Starts a task for each connection with revocations due. Returns the time until more are due,
     /// if known.
     async fn start_due_revocations(&mut self) -> Result<Option<Duration>, Error> {
-        let (due, next_due_in, unmounting) = {
+        let (due, next_due_in, drained) = {
             let deps = &self.deps;
             let pinned = deps
                 .state
@@ -126,9 +126,8 @@ impl RevocationWorker {
             let keys = deps.state.keys.get().ok_or_else(Error::sealed)?;
             let view = View::root(&pinned.state, &keys.barrier);
 
-            let unmounting = keys.cache.mounts.singleton(&view)?;
-            let mut unmounting = unmounting.iter().flat_map(|mounts| mounts.iter());
-            let unmounting = unmounting.any(|mount| mount.closing);
+            let ttl = deps.state.ttl.load_full();
+            let drained = mount::drained_mounts(pinned.context(&view, &keys, &ttl, &(), None))?;
 
             let (due, next_due_in) = due_connections(
                 &view,
@@ -136,7 +135,7 @@ impl RevocationWorker {
                 &self.busy_connections,
                 &deps.credentials.outages(),
             )?;
-            (due, next_due_in, unmounting)
+            (due, next_due_in, drained)
         };
 
         for connection in due {
@@ -144,13 +143,13 @@ impl RevocationWorker {
             self.tasks.spawn(self.deps.clone().revoke_all(connection));
         }
 
-        let finish_unmounts: TxnPlanner<'_> =
-            &|context, random| Ok(mount::finish_unmounts(context, random)?);
-        if unmounting && commit(&self.deps.state, finish_unmounts).await? {
-            self.deps.credentials.progress.send_replace(());
+        // A mount that cannot be deleted must not block those of other namespaces.
+        let mut result = Ok(());
+        for id in drained {
+            result = result.and(self.deps.finish_unmount(id).await);
         }
 
-        Ok(next_due_in)
+        result.map(|()| next_due_in)
     }
 }
 
@@ -259,6 +258,22 @@ impl RevocationBatch {
 }
 
 impl RevocationDeps {
+    /// Deletes a closing mount whose credentials have all been revoked.
+    async fn finish_unmount(&self, id: MountId) -> Result<(), Error> {
+        let finish: TxnPlanner<'_> = &|context, random| {
+            let planned = mount::with_mount(context, id, |context, _| {
+                mount::finish_unmounts(context, random)
+            })?;
+            Ok(planned.transpose()?.unwrap_or_default())
+        };
+
+        if commit(&self.state, finish).await? {
+            self.credentials.progress.send_replace(());
+        }
+
+        Ok(())
+    }
+
     /// Revokes a connection's credentials until none is due or the external system is unreachable.
     async fn revoke_all(self, connection: ConnectionKey) -> ConnectionKey {
         let mut scan_cursor = None;
@@ -303,6 +318,7 @@ impl RevocationDeps {
             if let RevocationResult::Failed(problem) = result {
                 tracing::warn!(
                     problem,
+                    namespace_id = self.state.namespace_label(connection.mount),
                     "the external system rejected a credential revocation; will retry"
                 );
             }
@@ -387,10 +403,7 @@ fn should_pause_after(rows: &[QueuedCredential], now: UnixMillis) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use tenure_core::{
-        barrier::{NameChain, NameHash},
-        types::MountId,
-    };
+    use tenure_core::barrier::{NameChain, NameHash};
 
     use super::*;
 

@@ -7,6 +7,7 @@ mod expired_responses;
 pub(super) mod expiry;
 mod kv_deletions;
 mod marker_sweep;
+mod namespaces;
 mod old_tombstones;
 mod quotas;
 mod revoked_credentials;
@@ -36,6 +37,7 @@ pub(super) const JOB_ORDER: &[JobKind] = &[
     quotas::JOB,
     kv_deletions::JOB,
     // These rarely have work.
+    namespaces::JOB,
     old_tombstones::PATHS,
     old_tombstones::ENTITIES,
     // Runs only while the expiry job is suspended after a restore.

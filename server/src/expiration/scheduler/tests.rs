@@ -62,6 +62,7 @@ fn hold_stops_only_time_based_jobs() {
             "Events",
             "Quotas",
             "KvDeletions",
+            "NamespaceDeletions",
             "ExpiredResponses"
         ]
     );

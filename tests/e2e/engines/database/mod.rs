@@ -10,6 +10,7 @@ mod hosts;
 mod interrupted;
 mod lifecycle;
 mod mysql;
+mod namespaces;
 mod orphan_search;
 mod ownership;
 mod providers;

@@ -250,7 +250,7 @@ fn invalid_input_is_found_before_the_claim_is_consumed() {
         let mut options = full_options(&site, 1, recovery)?;
         options.extra_config += "initialize \"last\" { request \"x\" {\n operation = \"read\"\n\
             path = { eval_source = \"file\", eval_type = \"string\", path = \"{dir}/../path\" }\n} }\n";
-        fs::write(site.root.join("path"), "sys/namespaces/a")?;
+        fs::write(site.root.join("path"), "sys/replication/status")?;
         fs::remove_file(site.root.join("password"))?;
         fs::write(site.root.join("files/typo.hcl"), "polcy \"a\" {}")?;
         fs::write(site.root.join("key"), "not a key")?;

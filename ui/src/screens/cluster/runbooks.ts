@@ -163,6 +163,11 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "monitoring.md#problems",
     "Read the log for the cause, such as an unreachable database or a missing privilege.",
   ),
+  namespace_deletion_stuck: runbook(
+    "A namespace's deletion is waiting",
+    "monitoring.md#problems",
+    "Read the namespace under sys/namespaces in its parent. The warning gives the cause and the remedy.",
+  ),
   seal_provider_failing: runbook(
     "The seal provider is failing",
     "runbooks.md#tenuresealproviderfailing",

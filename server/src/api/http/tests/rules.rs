@@ -162,6 +162,11 @@ const REVOKE_LEASE: &str = r#"
     ++  allowed_parameters = { sync = [] } | {"sync":false}
 "#;
 
+const PATCH_NAMESPACE: &str = r#"
+    --  denied_parameters = { custom_metadata = [] } | {"custom_metadata":{"a":null}}
+    --  denied_parameters = { custom_metadata = [] } | {"custom_metadata":null}
+"#;
+
 const POLICY: &str = r#"
     --  denied_parameters = { policy = ["*sudo*"] } | {"rules":"IyBzdWRv"}
 "#;
@@ -187,6 +192,7 @@ fn constraints_apply_to_raw_and_parsed_parameters() {
     check::<v1::GetCapabilitiesRequest>(CAPABILITIES);
     check::<v1::RevokeLeaseRequest>(REVOKE_LEASE);
     check::<v1::WritePolicyRequest>(POLICY);
+    check::<v1::PatchNamespaceRequest>(PATCH_NAMESPACE);
 }
 
 #[test]
@@ -386,6 +392,12 @@ const UNCONSTRAINED_FIELDS: &str = "
     ListMountsRequest listing
     GetMountRequest path look uuid
     GetPathHelpRequest path
+    WriteNamespaceRequest name
+    PatchNamespaceRequest name
+    ReadNamespaceRequest name
+    ListNamespacesRequest page_size page_token listing
+    ScanNamespacesRequest page_size page_token
+    DeleteNamespaceRequest name
     StartRekeyRequest target
     GetRekeyRequest target
     UpdateRekeyRequest target
