@@ -22,6 +22,8 @@ pub mod periodic;
 pub mod pipeline;
 pub mod problems;
 mod random;
+#[cfg(test)]
+mod read_recorder;
 mod reason;
 pub mod recover;
 pub mod requester;

@@ -12,6 +12,8 @@ mod settings;
 mod signals;
 mod snapshot;
 mod tasks;
+#[cfg(test)]
+mod twins;
 
 use std::{sync::Arc, time::Duration};
 

@@ -57,6 +57,11 @@ impl StateView {
         limit: usize,
     ) -> Result<Vec<(Bytes, StoredRecord)>, StoreError> {
         let found = self.0.scan(start, end, limit).map_err(store_error)?;
+        #[cfg(test)]
+        for (key, _) in &found {
+            crate::read_recorder::record(key);
+        }
+
         Ok(found
             .into_iter()
             .map(|(key, record)| (key, to_stored_record(record)))
@@ -66,10 +71,16 @@ impl StateView {
 
 impl Store for StateView {
     fn get(&self, key: &[u8]) -> Result<Option<StoredRecord>, StoreError> {
+        #[cfg(test)]
+        crate::read_recorder::record(key);
+
         Ok(self.0.get(key).map_err(store_error)?.map(to_stored_record))
     }
 
     fn mod_revision(&self, key: &[u8]) -> Result<Option<u64>, StoreError> {
+        #[cfg(test)]
+        crate::read_recorder::record(key);
+
         self.0.mod_revision(key).map_err(store_error)
     }
 

@@ -68,6 +68,15 @@ impl ResponseBudget {
     pub const EXHAUSTED: &str = "too many response bytes are waiting to be read; read the pending \
                                  responses, then retry";
 
+    /// Creates a budget with its own memory, for a request that does not come through a listener.
+    pub fn standalone(metrics: Arc<Metrics>) -> Self {
+        Self {
+            pools: ResponsePools::default(),
+            client: ClientNetwork::from_address(None),
+            metrics,
+        }
+    }
+
     /// Reserves memory for one response or stream message. Returns `None` if it does not fit.
     pub fn reserve(&self, bytes: usize) -> Option<Reservation> {
         let take = |pool: &FairLimiter<ClientNetwork>| {
