@@ -1,7 +1,7 @@
 //! The clients' gRPC calls. Unlike the SDK, a call makes one attempt at one node, so that the model
 //! learns the outcome of every attempt.
 
-use std::{io, marker::PhantomData, time::Duration};
+use std::{io, marker::PhantomData, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream, stream::BoxStream};
@@ -53,7 +53,9 @@ impl<T> Reply<T> {
 /// A connection to each node. It is not a tonic channel, which would enforce a call's deadline
 /// itself, and hide what the server reports at that deadline.
 pub struct Client {
-    connections: Vec<Mutex<Option<SendRequest<Body>>>>,
+    connections: Arc<[Mutex<Option<SendRequest<Body>>>]>,
+    /// The namespace of every call, or an empty string.
+    namespace: String,
     /// The flow-control window of each stream, unless it is the default.
     stream_window_bytes: Option<u32>,
 }
@@ -62,7 +64,17 @@ impl Client {
     pub fn new() -> Self {
         Self {
             connections: (0..world().plan.nodes).map(|_| Mutex::default()).collect(),
+            namespace: String::new(),
             stream_window_bytes: None,
+        }
+    }
+
+    /// Returns a client that uses the same connections for calls in a namespace.
+    pub fn in_namespace(&self, path: &str) -> Self {
+        Self {
+            connections: Arc::clone(&self.connections),
+            namespace: path.to_owned(),
+            stream_window_bytes: self.stream_window_bytes,
         }
     }
 
@@ -123,6 +135,7 @@ impl Client {
             method: R::METHOD,
             started: world().elapsed.get(),
             token,
+            namespace: &self.namespace,
             deadline: is_announced.then_some(limit),
         };
         let mut limit = limit + if is_announced { GRACE } else { Duration::ZERO };
@@ -173,6 +186,7 @@ impl Client {
             method: R::METHOD,
             started: world().elapsed.get(),
             token,
+            namespace: &self.namespace,
             deadline: None,
         };
         let opened = timeout(DEADLINE, self.start(call, requests)).await;
@@ -234,10 +248,15 @@ impl Client {
         if let Some(deadline) = call.deadline {
             request.set_timeout(deadline);
         }
-        if let Ok(token) = call.token.parse()
-            && !call.token.is_empty()
-        {
-            request.metadata_mut().insert("x-vault-token", token);
+        for (name, text) in [
+            ("x-vault-token", call.token),
+            ("x-vault-namespace", call.namespace),
+        ] {
+            if let Ok(value) = text.parse()
+                && !text.is_empty()
+            {
+                request.metadata_mut().insert(name, value);
+            }
         }
         let service = tower::service_fn(|request| self.transmit(call.node, request));
         let mut grpc = Grpc::with_origin(service, Uri::from_static("http://tenure"));
@@ -272,6 +291,7 @@ struct Call<'a> {
     method: &'static str,
     started: Duration,
     token: &'a str,
+    namespace: &'a str,
     deadline: Option<Duration>,
 }
 
@@ -281,6 +301,7 @@ impl Call<'_> {
             node: self.node,
             started: self.started,
             method: self.method.rsplit('/').next().unwrap_or_default(),
+            is_in_namespace: !self.namespace.is_empty(),
             is_restricted: !self.token.is_empty() && self.token != *world().root_token.borrow(),
         }
     }
@@ -289,7 +310,11 @@ impl Call<'_> {
 impl std::fmt::Display for Call<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (method, token) = (self.target().method, abbreviate(self.token));
-        write!(f, "{} {method} as {token}", machine::name(self.node))
+        write!(f, "{} {method} as {token}", machine::name(self.node))?;
+        if !self.namespace.is_empty() {
+            write!(f, " in {}", self.namespace)?;
+        }
+        Ok(())
     }
 }
 

@@ -56,6 +56,7 @@ pub struct Target {
     pub method: &'static str,
     /// Whether the caller's token can expire, be revoked or lack a permission.
     pub is_restricted: bool,
+    pub is_in_namespace: bool,
     /// The true time at which the call started.
     pub started: Duration,
 }
@@ -111,6 +112,7 @@ impl Target {
     /// state, the caller passes it to the model.
     fn expects(self, reason: &str) -> bool {
         match (self.method, reason) {
+            ("GetSecret", "SECRET_NOT_FOUND") if self.is_in_namespace => true,
             (_, "INVALID_TOKEN") | ("GetSecret" | "Write" | "WritePolicy", "PERMISSION_DENIED") => {
                 self.is_restricted
             }
@@ -124,6 +126,8 @@ impl Target {
             | ("Unseal", "JOIN_REFUSED")
             | ("PromotePeer" | "DemotePeer", "NO_SUCH_MEMBER") => world().plan.is_history,
             ("PutSecret", "CAS_MISMATCH")
+            | ("ReadNamespace", "NAMESPACE_NOT_FOUND")
+            | ("DeleteNamespace", "NAMESPACE_HAS_CHILDREN")
             | ("Login", "MFA_REQUIRED")
             | ("ValidateMfa", "MFA_DENIED" | "MFA_LOCKED")
             | ("LookupToken", "TOKEN_NOT_FOUND")

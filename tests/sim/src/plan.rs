@@ -19,6 +19,9 @@ const LIVENESS_PERIOD: u64 = 7;
 const FIRST_HISTORY_SEED: u64 = 1_000;
 const HISTORY_PERIOD: u64 = 5;
 
+/// One seed in this many adds tenants to its workloads.
+const TENANTS_PERIOD: u64 = 4;
+
 /// The round trip to a distant non-voter.
 const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(100);
 
@@ -80,7 +83,7 @@ impl Plan {
     pub fn new(seed: u64, random: &Random, length: Duration) -> Self {
         let liveness_runs = seed / LIVENESS_PERIOD;
         let plan = Self::with_faults(seed - liveness_runs, random, length);
-        if is_history(seed) {
+        let mut plan = if is_history(seed) {
             plan.with_history(random)
         } else if seed % LIVENESS_PERIOD == LIVENESS_PERIOD - 1 {
             plan.with_liveness(Liveness::new(liveness_runs, random), random)
@@ -88,7 +91,14 @@ impl Plan {
             plan.with_degraded_standby()
         } else {
             plan
+        };
+
+        // The other kinds of traffic need silence, or fill the write queues.
+        let has_room = matches!(plan.traffic(), None | Some(Traffic::Steady(_)));
+        if seed % TENANTS_PERIOD == 1 && has_room && !plan.is_history {
+            plan.workloads.push(Workload::Tenants);
         }
+        plan
     }
 
     /// Returns the load of a liveness run.
@@ -141,9 +151,9 @@ impl Plan {
             _ => (3, 0),
         };
 
-        let mut workloads = vec![Workload::ALL[turn as usize % Workload::ALL.len()]];
+        let mut workloads = vec![Workload::ROTATION[turn as usize % Workload::ROTATION.len()]];
         for _ in 0..2 {
-            let workload = random.pick(Workload::ALL);
+            let workload = random.pick(Workload::ROTATION);
             if !workloads.contains(&workload) {
                 workloads.push(workload);
             }
@@ -199,7 +209,7 @@ impl Plan {
     /// condition.
     fn with_liveness(self, liveness: Liveness, random: &Random) -> Self {
         // These seeds' turns are evenly spaced, and would select only some of the workloads.
-        let any = random.pick(Workload::ALL);
+        let any = random.pick(Workload::ROTATION);
         let (workloads, length) = match liveness.traffic {
             Traffic::Quiet => {
                 let workload = random.pick(&[Workload::Expiry, Workload::Expiry, any]);

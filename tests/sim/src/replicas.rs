@@ -3,7 +3,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
@@ -24,6 +24,10 @@ type Table = [u8; 2];
 const TIME_INDEX: Table = [2, 21];
 /// The revoked token trees, the revoked lease prefixes, and the cleanup queue.
 const PENDING_CLEANUP: [Table; 3] = [[2, 19], [2, 25], [2, 53]];
+/// The namespaces, and the rows of their scoped tables. Both keys continue with a namespace's ID.
+const NAMESPACES: Table = [2, 100];
+const SCOPED_ROWS: Table = [2, 0xf0];
+const NAMESPACE_ID_BYTES: usize = 16;
 
 type Checksums = BTreeMap<Table, u32>;
 
@@ -148,6 +152,7 @@ impl Replicas {
         }
         for (node, state) in self.states.borrow().iter() {
             self.compare(*node, &**state);
+            check_namespace_rows(&**state);
         }
     }
 
@@ -205,6 +210,28 @@ impl Replicas {
             sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+/// Ends the run if a deleted namespace has left a scoped row behind.
+fn check_namespace_rows(state: &dyn Replica) {
+    if !namespace_ids(state, SCOPED_ROWS).is_subset(&namespace_ids(state, NAMESPACES)) {
+        world().fail("a deleted namespace still has rows");
+    }
+}
+
+fn namespace_ids(state: &dyn Replica, table: Table) -> BTreeSet<[u8; NAMESPACE_ID_BYTES]> {
+    let mut ids = BTreeSet::new();
+    scan(state, &table, &mut |key, _| {
+        let id = key
+            .strip_prefix(&table)
+            .and_then(<[u8]>::first_chunk::<NAMESPACE_ID_BYTES>);
+        if let Some(id) = id {
+            ids.insert(*id);
+        }
+        id.is_some()
+    });
+
+    ids
 }
 
 fn scan(state: &dyn Replica, start: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) {

@@ -32,6 +32,7 @@ const PATHS: &[&str] = &[
     "log truncated",
     "majority served beside a disabled node",
     "member's read confirmed without openraft",
+    "namespace created again",
     "non-voters lost without a failed call",
     "past events indexed by topic",
     "plan on uncommitted rows discarded",

@@ -138,6 +138,11 @@ pub async fn read(client: &Client, node: usize, key: &str) -> Option<(Span, u64,
     let reply = client
         .send_to(node, &client.root(), &get_request(key))
         .await;
+    observation(reply)
+}
+
+/// Returns the version and the value that a read reported, if it did.
+pub fn observation(reply: Reply<v1::GetSecretResponse>) -> Option<(Span, u64, Option<u64>)> {
     match reply.result {
         Ok(response) => {
             let secret = response.secret?;

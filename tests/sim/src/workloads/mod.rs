@@ -15,6 +15,7 @@ mod quota;
 pub mod restore;
 mod retries;
 mod sessions;
+mod tenants;
 mod traffic;
 mod trees;
 mod uses;
@@ -65,10 +66,13 @@ pub enum Workload {
     Logins,
     /// Entities whose tokens create children while they are revoked.
     Entities,
+    /// Namespaces that are deleted while they are in use, and created again.
+    Tenants,
 }
 
 impl Workload {
-    pub const ALL: &[Self] = &[
+    /// The workloads that the seeds take turns through. `Tenants` runs beside them.
+    pub const ROTATION: &[Self] = &[
         Self::Secrets,
         Self::Trees,
         Self::Expiry,
@@ -104,6 +108,7 @@ impl Workload {
             Self::Leases => leases::start(load),
             Self::Logins => logins::start(load).await,
             Self::Entities => entities::start(load).await,
+            Self::Tenants => tenants::start(load).await,
         }
     }
 }
