@@ -14,6 +14,7 @@ mod cluster;
 mod engines;
 mod http;
 mod load;
+mod namespaces;
 mod operations;
 mod policies;
 mod restrictions;

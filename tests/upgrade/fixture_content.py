@@ -11,7 +11,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from nodes import Node, check
+from nodes import Node, check, wait_for
 
 # Response fields that count down, or that differ between a node and its restored copy.
 VOLATILE = {"ttl", "encryptions", "counter", "counting", "last_vault_rotation"}
@@ -589,3 +589,64 @@ def write_version_8(r: Recorder) -> None:
     r.read("identity/entity/name/mover")
     covered = {"earlier_entity_ids": [early["entity_id"]], "earlier_entities_complete": True}
     r.expect("POST", "auth/token/revoke-entity", {"entity": "mover", "dry_run": True}, response={"data": covered})
+
+    write_namespaces(r)
+
+
+def write_namespaces(r: Recorder) -> None:
+    """Writes nested namespaces whose objects have the same names as the root's."""
+    r.store("sys/namespaces/shop", {"custom_metadata": {"owner": "team"}})
+    r.store("shop/sys/namespaces/eu", {})
+    r.store("sys/quotas/lease-count/shop", {"path": "shop/", "max_leases": 1000, "inheritable": True})
+    r.store("sys/quotas/rate-limit/shop", {"path": "shop/", "rate": 100000, "inheritable": True})
+
+    for namespace in ("shop", "shop/eu"):
+        write_tenant(r, namespace)
+
+    r.write("sys/namespaces/gone")
+    token = r.write("gone/auth/token/create", {"policies": ["app"], "type": "batch"})["auth"]["client_token"]
+    r.node.call("DELETE", "sys/namespaces/gone")
+    wait_for("the deletion", lambda: r.node.request("GET", "sys/namespaces/gone").status == 404)
+    r.store("sys/namespaces/gone", {})
+    r.expect_revoked_token(token)
+
+
+def write_tenant(r: Recorder, namespace: str) -> None:
+    secret = f"{namespace}/kv1/team/app"
+    r.store(f"{namespace}/sys/policies/acl/app", {"policy": POLICY})
+    r.write(f"{namespace}/sys/mounts/kv1", {"type": "kv"})
+    r.store(secret, {"password": namespace})
+
+    password = {"password": namespace}
+    r.write(f"{namespace}/sys/auth/userpass", {"type": "userpass"})
+    r.write(f"{namespace}/auth/userpass/users/leaver", password)
+    leaver = r.write(f"{namespace}/auth/userpass/login/leaver", password)["auth"]
+    r.write(f"{namespace}/auth/token/revoke-entity", {"entity": leaver["entity_id"]})
+    r.expect_revoked_token(leaver["client_token"])
+
+    login = f"{namespace}/auth/userpass/login/alice"
+    r.store(f"{namespace}/auth/userpass/users/alice", password | {"token_policies": ["app"]})
+    alice = r.write(login, password)["auth"]
+    r.store(f"{namespace}/identity/group/name/team", {"member_entity_ids": [alice["entity_id"]]})
+    r.expect("POST", login, password, response={"auth": {"entity_id": alice["entity_id"]}})
+
+    batch = r.write(f"{namespace}/auth/token/create", {"type": "batch"}, alice["client_token"])["auth"]
+    for token in (alice["client_token"], batch["client_token"]):
+        r.read("auth/token/lookup-self", token)
+        r.read(secret, token)
+        r.expect("GET", "kv1/team/app", token=token, status=403)
+        r.expect_valid_lease(r.write(f"{namespace}/sys/leases/grant/workers", {"ttl": "12h"}, token)["lease_id"])
+
+    lasting = {"rotation_period": "87600h", "verification_ttl": "87600h"}
+    r.store(f"{namespace}/identity/oidc/key/services", {"algorithm": "ES256"} | lasting)
+
+
+def write_waiting_deletion(r: Recorder) -> None:
+    """Deletes a namespace while expiration is held, so that the deletion cannot finish."""
+    r.write("sys/namespaces/closing")
+    r.write("closing/sys/mounts/database", {"type": "database"})
+    token = r.write("closing/auth/token/create", {"policies": ["app"]})["auth"]["client_token"]
+    r.node.call("DELETE", "sys/namespaces/closing")
+
+    r.read("sys/namespaces/closing")
+    r.expect_revoked_token(token)

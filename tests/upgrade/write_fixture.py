@@ -35,6 +35,7 @@ STATIC_SEAL = f'seal "static" {{\n  current_key_id = "a"\n  current_key = "{"07"
 TOMBSTONES, ORPHAN_MARKERS, PREFIX_TOMBSTONES, CLEANUP_QUEUE = 19, 20, 25, 53
 EVENT_MARKS, EVENT_FLOOR = 61, 62
 ORPHAN_SEARCH = 99
+SCOPED = 0xF0
 
 
 def unpack_snapshot(snapshot: bytes) -> bytes:
@@ -62,13 +63,18 @@ def protobuf_bytes(message: bytes) -> Iterator[bytes]:
             yield value
 
 
+def table_of(key: bytes) -> int:
+    """Returns the ID of a key's table, which follows the namespace's ID in a scoped key."""
+    return key[18] if key[1] == SCOPED else key[1]
+
+
 def tables_in(snapshot: bytes) -> set[int]:
     """Returns the IDs of the tables with records. backup.proto describes the layout."""
     stream, tables = io.BytesIO(unpack_snapshot(snapshot)[12:]), set()
     while header := stream.read(9):
         payload = stream.read(int.from_bytes(header[1:5], "big"))
         if header[0] == 2:
-            tables |= {next(protobuf_bytes(record))[1] for record in protobuf_bytes(payload)}
+            tables |= {table_of(next(protobuf_bytes(record))) for record in protobuf_bytes(payload)}
     return tables
 
 
@@ -198,11 +204,14 @@ def write_static(node: Node, binary: Path, target: Path) -> None:
         nonce = node.call("PUT", "sys/recovery-unseal/attempt")["data"]["nonce"]
         node.call("PUT", "sys/recovery-unseal/update", {"nonce": nonce, "key": keys["recovery_keys"][0]})
         recorder.read("sys/recovery-unseal")
-    if int.from_bytes(unpack_snapshot(node.snapshot())[8:12], "big") >= 8:
+    version = int.from_bytes(unpack_snapshot(node.snapshot())[8:12], "big")
+    if version >= 8:
         restore_own_snapshot(node)
         node.call("POST", "sys/expiration/resume")
         wait_for_table(node, ORPHAN_SEARCH)
     restore_own_snapshot(node)
+    if version >= 8:
+        content.write_waiting_deletion(recorder)
     recorder.expect("POST", "sys/expiration/resume")
     details = {"seal": STATIC_SEAL, "recovery_key": keys["recovery_keys"][0]}
     save(recorder, node.snapshot(), target, details)

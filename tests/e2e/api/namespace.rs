@@ -1,30 +1,35 @@
-//! No gRPC method ignores a namespace.
+//! No gRPC method falls back to the root if its namespace does not exist.
 
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 use crate::support::raw_grpc;
 use crate::{run, single_node};
 
+/// Clients find the active node with this method, whatever their namespace is.
+const IGNORES_NAMESPACE: &str = "/tenure.v1.SealService/GetSealStatus";
+
 #[test]
-fn every_method_rejects_a_namespace() {
+fn every_method_rejects_an_unknown_namespace() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let channel = raw_grpc::channel(&cluster, 0)?;
         let root = cluster.root();
-        let call = async |method: &str, namespace: &'static str| {
-            let mut metadata = MetadataMap::new();
-            metadata.insert("x-vault-namespace", MetadataValue::from_static(namespace));
-            raw_grpc::call_with(&channel, method, Vec::new(), Some(root.expose()), metadata).await
-        };
+        let mut metadata = MetadataMap::new();
+        metadata.insert("x-vault-namespace", MetadataValue::from_static("staging"));
 
+        let mut succeeded = Vec::new();
         for method in raw_grpc::methods() {
-            let status =
-                call(&method, "staging").await.err().ok_or(format!("{method} succeeded"))?;
-            let (reason, applied) = raw_grpc::details(&status)?;
-            ensure!(reason == "NO_NAMESPACE" && applied == "no", "{method}: {status:?}");
+            let token = Some(root.expose());
+            match raw_grpc::call_with(&channel, &method, Vec::new(), token, metadata.clone()).await
+            {
+                Ok(_) => succeeded.push(method),
+                Err(status) => {
+                    ensure!(raw_grpc::details(&status)?.1 == "no", "{method}: {status:?}")
+                }
+            }
         }
 
-        call("/tenure.v1.TokenService/LookupSelf", "root/").await?;
+        ensure!(succeeded == [IGNORES_NAMESPACE], "{succeeded:#?}");
         Ok(())
     });
 }

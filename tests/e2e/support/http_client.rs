@@ -30,6 +30,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 pub struct Http {
     stream: Box<dyn Stream>,
     token: Option<String>,
+    namespace: String,
     buffered: Vec<u8>,
     /// The server's address and TLS settings, if the client can reconnect.
     server: Option<(SocketAddr, Option<TlsConnector>)>,
@@ -135,6 +136,7 @@ impl Http {
         Self {
             stream: Box::new(stream),
             token: (!token.is_empty()).then(|| token.to_owned()),
+            namespace: String::new(),
             buffered: Vec::new(),
             server: None,
             is_closing: false,
@@ -169,6 +171,26 @@ impl Http {
         self
     }
 
+    /// Sets the namespace header of later calls of [`Self::request`]. An empty string sends none.
+    pub fn in_namespace(&mut self, namespace: &str) -> &mut Self {
+        namespace.clone_into(&mut self.namespace);
+        self
+    }
+
+    /// Sends a GET request, which must return 200.
+    pub async fn read(&mut self, path: &str) -> TestResult<HttpResponse> {
+        let response = self.request("GET", path, "").await?;
+        ensure!(response.status == 200, "GET {path}: {response:?}");
+        Ok(response)
+    }
+
+    /// Sends a POST request, which must succeed.
+    pub async fn write(&mut self, path: &str, body: Value) -> TestResult<HttpResponse> {
+        let response = self.request("POST", path, &body.to_string()).await?;
+        ensure!(response.status < 300, "POST {path}: {response:?}");
+        Ok(response)
+    }
+
     /// Sends a request for a path under `/v1/`.
     pub async fn request(
         &mut self,
@@ -176,11 +198,15 @@ impl Http {
         path: &str,
         body: &str,
     ) -> TestResult<HttpResponse> {
-        let token = match &self.token {
+        let mut headers = match &self.token {
             Some(token) => format!("x-vault-token: {token}\r\n"),
             None => String::new(),
         };
-        self.send(method, &format!("/v1/{path}"), &token, body).await
+        if !self.namespace.is_empty() {
+            headers.extend(["x-vault-namespace: ", &self.namespace, "\r\n"]);
+        }
+
+        self.send(method, &format!("/v1/{path}"), &headers, body).await
     }
 
     /// Sends a request with custom headers, each terminated by CRLF. Does not add the token.

@@ -90,6 +90,23 @@ fn a_newer_snapshot_needs_the_raise_and_an_older_one_does_not_undo_it() {
 }
 
 #[test]
+fn creating_a_namespace_needs_the_raise() {
+    run(async |scenario| {
+        let cluster = Fixture::load("251fe6f3-static").open_data_directory(scenario).await?;
+        let mut http = Http::plain(cluster.node(0)?.api, cluster.root().expose()).await?;
+
+        let rejected = http.request("POST", "sys/namespaces/shop", "").await?.must_be(400)?;
+        ensure!(rejected.body.contains(RAISE_COMMAND), "{rejected:?}");
+        http.in_namespace("shop").request("GET", "kv/app", "").await?.must_be(403)?;
+
+        cluster.client()?.raise_cluster_version().await?;
+        http.in_namespace("").request("POST", "sys/namespaces/shop", "").await?.must_be(200)?;
+        http.in_namespace("shop").request("GET", "kv/app", "").await?.must_be(404)?;
+        Ok(())
+    });
+}
+
+#[test]
 fn a_seal_migration_needs_the_raise() {
     run(async |scenario| {
         let fixture = Fixture::load("e46b3b3-shamir");

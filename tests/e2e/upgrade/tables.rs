@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tenure_core::state::{self, StoredRecord, Table};
+use tenure_core::state::{self, KeyParts, StoredRecord, Table};
 use tenure_core::testing::MemoryStore;
 use tenure_server::backup::{BackupFrame, Decoder};
 
@@ -33,8 +33,8 @@ fn every_table_is_in_a_fixture() {
     // A cluster with this table's row is not ready, so it has a frozen-bytes test instead.
     let mut covered = BTreeSet::from([state::SelfInits::ID]);
     for fixture in Fixture::all() {
-        // The second byte of every key is its table ID.
-        covered.extend(load_records(&fixture).records().keys().map(|key| key[1]));
+        let store = load_records(&fixture);
+        covered.extend(store.records().keys().map(|key| KeyParts::parse(key).unwrap().table));
     }
     // The table in the documentation of the `state` module lists every table ID.
     let registry = include_str!("../../../core/src/state/mod.rs").lines();

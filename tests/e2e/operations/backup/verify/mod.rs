@@ -124,6 +124,11 @@ pub fn corrupt(file: &[u8], table: u8) -> TestResult<Vec<u8>> {
     })
 }
 
+/// Checks that a snapshot verifies with these shares, and returns the report.
+pub fn report(scenario: &Scenario, snapshot: &[u8], shares: &[Vec<u8>]) -> TestResult<Value> {
+    Drill::new(scenario, snapshot)?.passes(&[], shares)
+}
+
 /// Checks that a new snapshot of an auto-unsealed cluster verifies with its first node's
 /// configuration and environment, and that the recovery keys cannot replace the provider.
 pub async fn check_with_provider(scenario: &Scenario, cluster: &ServerCluster) -> TestResult {
