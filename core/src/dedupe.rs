@@ -20,7 +20,7 @@ pub enum DedupeError {
     /// The ID is empty, too long or contains invalid characters.
     #[error("request ID must be 1 to {REQUEST_ID_BYTES_MAX} printable ASCII characters")]
     Malformed,
-    /// The ID was already used with a different method or body.
+    /// The ID was already used with a different namespace, method or body.
     #[error("request ID was already used for a different request")]
     Reused,
     /// An earlier attempt is still waiting for an external call.
@@ -60,7 +60,7 @@ pub struct RequestKey {
 }
 
 impl RequestKey {
-    /// Validates `request_id` and binds it to the caller, method and body.
+    /// Validates `request_id` and binds it to the caller, the view's namespace, the method and the body.
     pub fn new(
         view: &View<'_>,
         caller: &TokenHash,
@@ -73,10 +73,12 @@ impl RequestKey {
         if !is_valid {
             return Err(DedupeError::Malformed);
         }
+
+        let method = view.namespace().id().qualify(method.to_owned());
         let barrier = view.barrier();
         Ok(Self {
             hash: barrier.request_hash(caller, request_id),
-            fingerprint: barrier.request_fingerprint(caller, method, body),
+            fingerprint: barrier.request_fingerprint(caller, &method, body),
         })
     }
 
@@ -386,6 +388,24 @@ mod tests {
         fixture.store.set_cluster_version(ClusterVersion::V2);
         let request = fixture.begin(NOW.saturating_add_ms(5));
         assert_eq!(interrupted(&fixture, &request, TERM + 1), None);
+    }
+
+    #[test]
+    fn a_response_is_not_replayed_in_another_namespace() {
+        let mut fixture = Fixture::new();
+        fixture.record(1, "id", b"body", b"answer");
+
+        let shop = Namespace::ROOT
+            .new_child("shop", &mut fixture.random)
+            .unwrap();
+        let view = View::new(&fixture.store, &fixture.barrier, shop);
+        let caller = TokenHash::from_slice(&[1; 32]).unwrap();
+        let key = RequestKey::new(&view, &caller, "id", "Create", b"body").unwrap();
+
+        assert!(matches!(
+            key.saved_response(&view, NOW),
+            Err(DedupeError::Reused)
+        ));
     }
 
     #[test]

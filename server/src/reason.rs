@@ -12,6 +12,8 @@ pub const INVALID_TOKEN: &str = "INVALID_TOKEN";
 pub const SECRET_NOT_FOUND: &str = "SECRET_NOT_FOUND";
 /// A typed call is for another secrets engine or kv version than the mounted one.
 pub const WRONG_MOUNT_TYPE: &str = "WRONG_MOUNT_TYPE";
+/// A request's path was split into namespaces on an outdated state.
+pub const NAMESPACE_CHANGED: &str = "NAMESPACE_CHANGED";
 /// An external system did not respond.
 pub const SYSTEM_UNREACHABLE: &str = "SYSTEM_UNREACHABLE";
 /// A token or lease has reached its expiry time, but an earlier renewal may still commit.

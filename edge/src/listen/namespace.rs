@@ -1,4 +1,4 @@
-//! Checks the namespace that a request selects.
+//! Checks the namespace of a request to the agent.
 
 use http::{HeaderMap, HeaderName};
 use tenure_core::types::namespace;
@@ -18,8 +18,7 @@ pub fn check_namespace(headers: &HeaderMap) -> Result<(), Status> {
         return Ok(());
     }
 
-    let message = "namespace not found: only the root namespace is supported; remove the \
-                   X-Vault-Namespace header";
+    let message = "the agent supports only the root namespace; remove the X-Vault-Namespace header";
     Err(error_status(
         Code::NotFound,
         "NO_NAMESPACE",

@@ -21,7 +21,7 @@ use tenure_proto::{
     },
     v1,
 };
-use tenure_raft::limits::{FORMAT, PEER_MESSAGE_BYTES_MAX};
+use tenure_raft::limits::PEER_MESSAGE_BYTES_MAX;
 use tokio::{runtime::Handle, sync::mpsc, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
@@ -36,7 +36,9 @@ use crate::{
     operations::{self, MethodHandler},
     pipeline::{
         Access, CallOptions, Context, ListOptions, ListWindow, Pipeline, RawParameters,
-        WrapSettings, forward::serve_batches, older_leader::UNKNOWN_FORWARDED_METHOD,
+        RequestedNamespace, WrapSettings,
+        forward::{message_format, serve_batches},
+        older_leader::UNKNOWN_FORWARDED_METHOD,
     },
 };
 
@@ -203,8 +205,7 @@ async fn execute(
 
 /// Builds the context of a forwarded call, including its caller and deadline.
 fn forwarded_context(request: &mut ForwardRequest) -> Result<Context, Status> {
-    // A call that requests response wrapping is sent with a format number that is one higher.
-    if request.format > FORMAT + u32::from(request.wrap.is_some()) {
+    if request.format > message_format(request.wrap.is_some(), request.namespace.is_some()) {
         return Err(Error::internal(
             "the call was forwarded by a newer node in an unsupported format",
         )
@@ -252,6 +253,9 @@ fn forwarded_context(request: &mut ForwardRequest) -> Result<Context, Status> {
     context.client_certificates = (!chain.is_empty()).then(|| chain.into());
     context.mfa_headers = std::mem::take(&mut request.mfa_headers);
     context.expected_mount = request.expected_mount.take().map(Into::into);
+    if let Some(namespace) = request.namespace.take() {
+        context.requested_namespace = RequestedNamespace::from_forwarded(namespace)?;
+    }
     if let Some(wrap) = request.wrap.take() {
         let ttl = Ttl::from_seconds(wrap.ttl_seconds);
         context.wrap = Some(WrapSettings {

@@ -13,7 +13,7 @@ use tenure_core::{
     policy::{DecidingRule, Operation},
     state::MountRecord,
     token::{self, CallerToken, RequiredAccess},
-    types::Path,
+    types::{Namespace, Path},
 };
 
 use super::{incoming::IncomingRequest, record::AuditedHeader};
@@ -149,6 +149,16 @@ impl AuditCollector {
         self.lock_details().headers.extend(headers);
     }
 
+    /// Forgets the mount, because the request's namespace does not exist.
+    pub fn clear_mount(&self) {
+        self.lock_details().mount = None;
+    }
+
+    /// Records that the caller cannot make the request in its namespace.
+    pub fn set_denied(&self) {
+        self.lock_details().allowed = Some(false);
+    }
+
     /// Sets the authenticated caller.
     pub fn set_caller(&self, caller: &CallerToken) {
         self.lock_details().caller = Some(caller.clone());
@@ -260,7 +270,7 @@ fn audited_headers(received: &HeaderMap, context: token::Context<'_>) -> Vec<Aud
     let audited = context
         .cache
         .audited_headers
-        .singleton(context.view)
+        .singleton(&context.view.in_namespace(&Namespace::ROOT))
         .ok()
         .flatten();
     let audited = audited.iter().flat_map(|audited| audited.iter());

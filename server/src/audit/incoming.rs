@@ -17,8 +17,9 @@ use tonic::{Code, Extensions, body::Body, metadata::MetadataMap};
 
 use super::{
     Audit,
-    record::{AuditedOutcome, AuditedRequest, RecordKind, format_records},
+    record::{AuditedNamespace, AuditedOutcome, AuditedRequest, RecordKind, format_records},
 };
+use crate::pipeline::RequestedNamespace;
 
 /// The audit details of a request that arrived on a listener. It travels in the request's
 /// extensions.
@@ -97,7 +98,12 @@ impl IncomingRequest {
     }
 
     async fn write(&self, audit: &Audit, kind: RecordKind, error: Option<&str>) {
+        let requested = RequestedNamespace::from_headers(&self.headers).ok();
         let request = AuditedRequest {
+            namespace: match &requested {
+                Some(requested) => AuditedNamespace::unresolved(requested.path()),
+                None => AuditedNamespace::MALFORMED,
+            },
             id: &self.id,
             remote: &self.remote,
             operation: Some(self.operation),

@@ -34,7 +34,8 @@ pub use self::{
     incoming::{IncomingRequest, response_code},
     message::request_fields_json,
     record::{
-        AuditedHeader, AuditedOutcome, AuditedRequest, AuditedResponse, RecordKind, format_records,
+        AuditedHeader, AuditedNamespace, AuditedOutcome, AuditedRequest, AuditedResponse,
+        RecordKind, format_records,
     },
 };
 use crate::{

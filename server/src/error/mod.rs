@@ -130,6 +130,26 @@ impl Error {
         Self::new(Code::Unauthenticated, reason::INVALID_TOKEN, message)
     }
 
+    /// The single error for unknown and forbidden namespaces.
+    pub fn namespace_denied() -> Self {
+        let message =
+            "permission denied: the namespace does not exist, or the token has no access to it";
+        Self::new(Code::PermissionDenied, "PERMISSION_DENIED", message)
+    }
+
+    /// The call acts on the whole cluster, but the request names a namespace.
+    pub fn root_namespace_only() -> Self {
+        let message =
+            "this operation is available only in the root namespace; send it without a namespace";
+        Self::new(Code::Unimplemented, "NOT_OFFERED", message)
+    }
+
+    /// The request's path was split into namespaces on an outdated state.
+    pub fn namespace_changed() -> Self {
+        let message = "a namespace in the path was created or deleted during the request; retry";
+        Self::new(Code::Aborted, reason::NAMESPACE_CHANGED, message)
+    }
+
     /// The request contains an invalid argument.
     pub fn invalid_argument(message: impl Into<String>) -> Self {
         Self::new(Code::InvalidArgument, "INVALID_ARGUMENT", message)

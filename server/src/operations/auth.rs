@@ -16,6 +16,7 @@ use crate::{
 
 impl Call for v1::LoginRequest {
     const ACCESS: Access = Access::Write;
+    const IN_NAMESPACES: bool = true;
     type Action = UseSecrets;
 
     fn action(&self) -> Result<UseSecrets, Error> {
@@ -24,6 +25,14 @@ impl Call for v1::LoginRequest {
 
     fn data(&self) -> Option<&[u8]> {
         Some(&self.data)
+    }
+
+    fn plan(
+        &self,
+        _permit: &Permit<'_, UseSecrets>,
+        _scope: &Scope<'_>,
+    ) -> Result<Planned<Self::Answer>, Error> {
+        Err(not_a_login_path(&login_path(self)))
     }
 
     /// A login never uses a token. A path that requires one is not a login path and is rejected.
@@ -35,6 +44,8 @@ impl Call for v1::LoginRequest {
         let target = Target::find_unauthenticated(scope.context, &path, Verb::Write, &self.data);
         let planned = match target {
             Some(target) => log_in(scope, &target, &path),
+            // Only an authorized caller may learn that the namespace exists.
+            None if !scope.context.namespace().is_root() => return None,
             None => Err(not_a_login_path(&path)).into(),
         };
 
@@ -53,6 +64,7 @@ impl Call for v1::LoginRequest {
 
 impl Call for v1::ListLockedUsersRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = ManageLockedUsers;
 
     fn action(&self) -> Result<ManageLockedUsers, Error> {
@@ -74,7 +86,12 @@ impl Call for v1::ListLockedUsersRequest {
             mount_accessor: user.mount_accessor,
             alias_identifier: user.name,
         });
+
+        let namespace = permit.context().namespace();
+        let id = (!namespace.is_root()).then(|| namespace.id().to_string());
         Ok(Planned::read_only(v1::ListLockedUsersResponse {
+            namespace_id: id.unwrap_or_default(),
+            namespace_path: namespace.path().to_owned(),
             users: users.collect(),
             next_page_token,
         }))
@@ -87,6 +104,7 @@ impl Call for v1::ListLockedUsersRequest {
 
 impl Call for v1::UnlockUserRequest {
     const ACCESS: Access = Access::Write;
+    const IN_NAMESPACES: bool = true;
     type Action = ManageLockedUsers;
 
     fn action(&self) -> Result<ManageLockedUsers, Error> {

@@ -18,11 +18,14 @@ use crate::{
 
 impl Call for v1::GetPathHelpRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = ManageMounts;
 
     fn action(&self) -> Result<ManageMounts, Error> {
         parse_logical_path(&self.path).map(|path| ManageMounts::LookupByPath(path, None))
     }
+
+    routed_path!();
 
     fn authorize<'a>(&self, scope: &Scope<'a>) -> Result<Permit<'a, ManageMounts>, Error> {
         authorize_read(self.action()?, scope)
@@ -53,6 +56,7 @@ fn backend_help(route: &mount::Route<'_>) -> Result<String, Error> {
 
 impl Call for v1::GetOpenApiDocumentRequest {
     const ACCESS: Access = Access::Read;
+    const IN_NAMESPACES: bool = true;
     type Action = ManageMounts;
 
     fn action(&self) -> Result<ManageMounts, Error> {

@@ -80,12 +80,17 @@ impl Rpc for Refused {
 
 impl AnyCall for Refused {
     fn kind(&self) -> CallKind {
-        CallKind::new::<Self>(Access::Read)
+        CallKind {
+            in_namespaces: true,
+            ..CallKind::new::<Self>(Access::Read)
+        }
     }
 
     fn path(&self) -> String {
         self.path.clone()
     }
+
+    routed_path!();
 
     fn encode(&self) -> Zeroizing<Vec<u8>> {
         Zeroizing::new(self.encode_to_vec())

@@ -67,10 +67,17 @@ macro_rules! path_calls {
         $(, { $($complete:tt)* })?;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::$access;
+            const IN_NAMESPACES: bool = true;
             type Action = UseSecrets;
 
             fn action(&self) -> Result<UseSecrets, Error> {
                 action(&self.path, Verb::$verb)
+            }
+
+            routed_path!();
+
+            fn runs_in_closing_namespace(&self, context: token::Context<'_>) -> bool {
+                tenure_backends::runs_in_closing_namespace(context, &self.path, Verb::$verb)
             }
 
             fn fallback_path(&self) -> &str {
@@ -203,10 +210,17 @@ fn read(reply: Reply) -> v1::ReadResponse {
 /// A write to a login path issues a token.
 impl Call for v1::WriteRequest {
     const ACCESS: Access = Access::Routed;
+    const IN_NAMESPACES: bool = true;
     type Action = UseSecrets;
 
     fn action(&self) -> Result<UseSecrets, Error> {
         action(&self.path, Verb::Write)
+    }
+
+    routed_path!();
+
+    fn runs_in_closing_namespace(&self, context: token::Context<'_>) -> bool {
+        tenure_backends::runs_in_closing_namespace(context, &self.path, Verb::Write)
     }
 
     fn fallback_path(&self) -> &str {
@@ -358,10 +372,17 @@ macro_rules! lists {
     ($($request:ident, $verb:ident, $convert:ident $(, $details:ident)?;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::Read;
+            const IN_NAMESPACES: bool = true;
             type Action = UseSecrets;
 
             fn action(&self) -> Result<UseSecrets, Error> {
                 action(&self.path, Verb::$verb)
+            }
+
+            routed_path!();
+
+            fn runs_in_closing_namespace(&self, context: token::Context<'_>) -> bool {
+                tenure_backends::runs_in_closing_namespace(context, &self.path, Verb::$verb)
             }
 
             fn fallback_path(&self) -> &str {

@@ -445,6 +445,7 @@ mod tests {
         let caller = token::identify(context, &root.response.id).unwrap();
         test(&Scope {
             context,
+            requested: view.namespace(),
             caller: &caller,
             deadline: Instant::now() + Duration::from_secs(60),
             external_results: &ExternalCalls::default(),

@@ -10,6 +10,7 @@ use tenure_core::{
     policy::Operation,
     state::Urgency,
     token::{self, Action, Permit, RequiredAccess},
+    types::{Namespace, TokenId},
 };
 use tenure_proto::Rpc;
 use zeroize::Zeroizing;
@@ -42,6 +43,8 @@ pub struct CallKind {
     pub unauthenticated: Option<UnauthenticatedEndpoint>,
     /// See [`Call::ALLOWS_STALE_STATE`].
     pub allows_stale_state: bool,
+    /// See [`Call::IN_NAMESPACES`].
+    pub in_namespaces: bool,
     /// See [`Call::IS_LIST`].
     pub is_list: bool,
     /// See [`Call::URGENCY`].
@@ -57,6 +60,7 @@ impl CallKind {
             access,
             unauthenticated: None,
             allows_stale_state: false,
+            in_namespaces: false,
             is_list: false,
             urgency: Urgency::Ordinary,
         }
@@ -78,6 +82,29 @@ pub trait AnyCall: Send + Sync {
     fn encode(&self) -> Zeroizing<Vec<u8>>;
     /// Returns the encoded size of the request message.
     fn encoded_len(&self) -> usize;
+    /// See [`Call::select_namespace`].
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    fn select_namespace(
+        &self,
+        _context: token::Context<'_>,
+        _token: Option<&TokenId>,
+    ) -> Result<Option<Namespace>, Error> {
+        Ok(None)
+    }
+    /// See [`Call::runs_in_closing_namespace`].
+    fn runs_in_closing_namespace(&self, _context: token::Context<'_>) -> bool {
+        false
+    }
+    /// See [`Call::routed_path`].
+    fn routed_path(&self) -> Option<&str> {
+        None
+    }
+    /// See [`Call::routed_path_mut`].
+    fn routed_path_mut(&mut self) -> Option<&mut String> {
+        None
+    }
     /// See [`Call::runs_on_standby`].
     fn runs_on_standby(&self, _context: token::Context<'_>) -> bool {
         false
@@ -167,6 +194,7 @@ impl<C: Call> AnyCall for C {
         CallKind {
             unauthenticated: C::UNAUTHENTICATED,
             allows_stale_state: C::ALLOWS_STALE_STATE,
+            in_namespaces: C::IN_NAMESPACES,
             is_list: C::IS_LIST,
             urgency: C::URGENCY,
             ..CallKind::new::<C>(C::ACCESS)
@@ -191,6 +219,26 @@ impl<C: Call> AnyCall for C {
 
     fn encoded_len(&self) -> usize {
         Message::encoded_len(self)
+    }
+
+    fn select_namespace(
+        &self,
+        context: token::Context<'_>,
+        token: Option<&TokenId>,
+    ) -> Result<Option<Namespace>, Error> {
+        Call::select_namespace(self, context, token)
+    }
+
+    fn runs_in_closing_namespace(&self, context: token::Context<'_>) -> bool {
+        Call::runs_in_closing_namespace(self, context)
+    }
+
+    fn routed_path(&self) -> Option<&str> {
+        Call::routed_path(self)
+    }
+
+    fn routed_path_mut(&mut self) -> Option<&mut String> {
+        Call::routed_path_mut(self)
     }
 
     fn runs_on_standby(&self, context: token::Context<'_>) -> bool {

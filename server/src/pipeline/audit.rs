@@ -12,6 +12,7 @@ use tenure_core::{
     quota,
     state::{Txn, View},
     token::RequiredAccess,
+    types::Namespace,
 };
 use tenure_edge::listen::Applied;
 use tenure_proto::{Rpc, v1};
@@ -20,12 +21,12 @@ use tonic::Status;
 
 use super::{
     AnyCall, CallResponse, Context, Pipeline, Scope, decide::Decision, forward::has_reason,
-    wrap::ResponseToRender,
+    is_misrouted, wrap::ResponseToRender,
 };
 use crate::{
     audit::{
-        AuditDetails, AuditedOutcome, AuditedRequest, AuditedResponse, RecordKind, format_records,
-        request_fields_json,
+        AuditDetails, AuditedNamespace, AuditedOutcome, AuditedRequest, AuditedResponse,
+        RecordKind, format_records, request_fields_json,
     },
     error::Error,
     limits::AUDIT_UNDO_MS_MAX,
@@ -159,7 +160,9 @@ impl Pipeline {
         let is_returned_to_standby = context.forwarded
             && !details.is_request_recorded
             && response.as_ref().is_err_and(is_not_active);
-        let is_not_served_here = details.is_forwarded || details.is_shed;
+        // A misrouted request is recorded when it is routed again, or else as an early rejection.
+        let is_not_served_here =
+            details.is_forwarded || details.is_shed || response.as_ref().is_err_and(is_misrouted);
         if is_returned_to_standby || is_not_served_here && !details.is_request_recorded {
             return response;
         }
@@ -208,7 +211,7 @@ impl Pipeline {
                 self.state.clone(),
                 written,
                 retry(),
-                created,
+                (context.planned_namespace()?, created),
             ))
             .await
         } else if written.await.is_ok() {
@@ -274,6 +277,7 @@ impl Pipeline {
 
         let token = context.token_bytes();
         let data = request_data(call, context);
+        let namespace = context.namespace();
         let request = AuditedRequest {
             id: &context.trace_id,
             remote: &context.remote,
@@ -285,6 +289,10 @@ impl Pipeline {
                 .operation
                 .or_else(|| call.operation())
                 .or_else(|| context.audit.operation()),
+            namespace: match &namespace {
+                Some(namespace) => namespace.into(),
+                None => AuditedNamespace::unresolved(context.requested_namespace.path()),
+            },
             path: &details.path,
             data: data.as_deref(),
             wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl.as_seconds()),
@@ -337,7 +345,7 @@ async fn write_or_revoke(
     state: State,
     written: impl Future<Output = Result<(), Error>> + Send + 'static,
     retry: impl Future<Output = Result<(), Error>>,
-    created: CreatedRecords,
+    (namespace, created): (Namespace, CreatedRecords),
 ) -> Result<(), Error> {
     let (request_retry, retry_requested) = oneshot::channel();
     let task = tokio::spawn(async move {
@@ -352,7 +360,7 @@ async fn write_or_revoke(
             return result;
         }
 
-        match revoke_created(&state, &created).await {
+        match revoke_created(&state, &namespace, &created).await {
             Ok(()) => tracing::warn!(
                 "failed to audit a response; revoked the tokens and leases that the request \
                  created"
@@ -373,16 +381,21 @@ async fn write_or_revoke(
     task.await.unwrap_or_else(|_| Err(Error::not_audited()))
 }
 
-async fn revoke_created(state: &State, created: &CreatedRecords) -> Result<(), Error> {
+async fn revoke_created(
+    state: &State,
+    namespace: &Namespace,
+    created: &CreatedRecords,
+) -> Result<(), Error> {
     let deadline = Instant::now() + Duration::from_millis(AUDIT_UNDO_MS_MAX);
     let ttl = state.ttl.load_full();
     let committed = state.commit(deadline, |pinned, view, keys| {
+        let view = &view.in_namespace(namespace);
         let context = pinned.context(view, keys, &ttl, &(), None);
         let mut txn = created.roll_back(context, &mut SystemRandom)?;
         if txn.is_empty() {
             return Ok(None);
         }
-        quota::update_lease_counts(view, &mut txn, &mut SystemRandom)?;
+        quota::update_lease_counts(context, &mut txn, &mut SystemRandom)?;
         Ok(Some(txn))
     });
     committed.await.map(drop)

@@ -58,5 +58,12 @@ fn similar_calls<'a>(
     path: Option<String>,
 ) -> impl Hash + use<'a> {
     let token = context.token().ok().map(|token| token.expose());
-    (call.kind().method, token, context.wrap.is_some(), path)
+    let namespace = path.as_ref().map(|_| context.requested_namespace.path());
+    (
+        call.kind().method,
+        token,
+        namespace,
+        context.wrap.is_some(),
+        path,
+    )
 }

@@ -1,17 +1,23 @@
 //! The context of a request: its token, origin, deadline and options. The token is the caller's
 //! only identity, except that the cert auth method reads the TLS client certificates.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{
+    net::IpAddr,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, header::AUTHORIZATION};
-use tenure_core::types::TokenId;
+use tenure_core::types::{Namespace, TokenId};
 use tenure_edge::listen::{ConnInfo, Deadline, RequestId, WriteTicket};
 use tenure_raft::node::{Node, Quorum};
 use tokio::time::Instant;
 use tonic::{Request, metadata::MetadataMap};
 
-use super::{ExpectedMount, ListOptions, RawParameters, UnauthenticatedEndpoint, WrapSettings};
+use super::{
+    ExpectedMount, ListOptions, RawParameters, RequestedNamespace, UnauthenticatedEndpoint,
+    WrapSettings,
+};
 use crate::{
     audit::AuditCollector, config::UnauthenticatedAccess, error::Error, seal::parse_client_ip,
 };
@@ -25,6 +31,10 @@ static TOKEN: HeaderName = HeaderName::from_static("x-vault-token");
 /// Everything that a request carries besides its message.
 pub struct Context {
     token: Option<TokenId>,
+    /// The namespace that the request names.
+    pub requested_namespace: RequestedNamespace,
+    /// The namespace that was last selected for the request on this node.
+    namespace: Mutex<Option<Namespace>>,
     /// The request's deadline.
     pub deadline: Instant,
     /// The client's address and port, even if a standby forwarded the request. Used for auditing
@@ -72,7 +82,7 @@ impl Context {
     /// Builds the context from a client's request.
     ///
     /// # Errors
-    /// The token or the wrapping TTL is malformed.
+    /// The token, the namespace or the wrapping TTL is malformed.
     pub fn from_request<T>(request: &Request<T>, mut options: CallOptions) -> Result<Self, Error> {
         let extensions = request.extensions();
         let address = request.remote_addr();
@@ -97,6 +107,8 @@ impl Context {
 
         Ok(Self {
             token,
+            requested_namespace: RequestedNamespace::from_request(request)?,
+            namespace: Mutex::default(),
             // The listener sets a deadline on every request.
             deadline: extensions
                 .get::<Deadline>()
@@ -120,7 +132,7 @@ impl Context {
     }
 
     /// Builds the context of a request that a standby forwarded. The caller sets `wrap`,
-    /// `expected_mount`, `mfa_headers` and `client_certificates` afterwards.
+    /// `requested_namespace`, `expected_mount`, `mfa_headers` and `client_certificates` afterwards.
     ///
     /// # Errors
     /// The token is malformed.
@@ -142,6 +154,8 @@ impl Context {
 
         Ok(Self {
             token,
+            requested_namespace: RequestedNamespace::default(),
+            namespace: Mutex::default(),
             deadline,
             address: parse_client_ip(&remote),
             remote,
@@ -167,6 +181,8 @@ impl Context {
     pub fn for_delivery(&self) -> Self {
         Self {
             token: self.token.clone(),
+            requested_namespace: self.requested_namespace.clone(),
+            namespace: Mutex::new(self.namespace()),
             deadline: self.deadline,
             remote: self.remote.clone(),
             address: self.address,
@@ -183,6 +199,28 @@ impl Context {
             write_ticket: WriteTicket::default(),
             audit: self.audit.for_delivery(),
         }
+    }
+
+    /// Returns the namespace that the call runs in, once it has been selected on this node.
+    pub fn namespace(&self) -> Option<Namespace> {
+        self.namespace
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    /// Stores the selected namespace.
+    pub fn set_namespace(&self, namespace: Namespace) {
+        *self
+            .namespace
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(namespace);
+    }
+
+    /// Returns the namespace for work that follows a successful plan.
+    pub(super) fn planned_namespace(&self) -> Result<Namespace, Error> {
+        self.namespace()
+            .ok_or_else(|| Error::internal("the request's namespace was not selected"))
     }
 
     /// Returns the caller's token.
@@ -203,9 +241,10 @@ impl Context {
         self.client_certificates.as_deref().unwrap_or_default()
     }
 
-    /// Returns whether the listener allows this endpoint without a token.
+    /// Returns whether the listener allows this endpoint without a token. It never does in a namespace.
     pub fn allows_unauthenticated(&self, unauthenticated: Option<UnauthenticatedEndpoint>) -> bool {
         match unauthenticated {
+            _ if !self.requested_namespace.is_root() => false,
             None => false,
             Some(UnauthenticatedEndpoint::Rekey) => self.unauthenticated_access.rekey,
             Some(UnauthenticatedEndpoint::GenerateRoot) => {

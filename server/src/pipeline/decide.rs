@@ -19,7 +19,9 @@ use zeroize::Zeroizing;
 
 use super::{
     Access, AnyCall, CallResponse, Context, Pipeline, Planned, Scope, UnauthenticatedPlan,
-    UnauthenticatedScope, interrupted_issue, parameters::CallParameters,
+    UnauthenticatedScope, interrupted_issue,
+    namespace::{Selection, check_split},
+    parameters::CallParameters,
     wrap::wrapping_unsupported,
 };
 use crate::{
@@ -50,6 +52,18 @@ pub(super) enum Decision {
 }
 
 impl Decision {
+    /// Returns whether the call ends in an error.
+    fn is_failure(&self) -> bool {
+        matches!(
+            self,
+            Self::Respond(Err(_))
+                | Self::Commit(Commit {
+                    response: Err(_),
+                    ..
+                })
+        )
+    }
+
     /// Returns whether the call is expected to commit. A read can too, for example by spending a use
     /// of its token or by issuing a credential.
     pub(super) fn leads_to_a_commit(&self) -> bool {
@@ -100,11 +114,10 @@ impl Pipeline {
     ) -> Result<Decision, Error> {
         let view = View::root(&pinned.state, &keys.barrier);
         let state = (pinned, &view, keys);
-        let decision =
-            match calls.plan(|calls| self.authenticate_and_plan(call, context, state, calls)) {
-                Planning::Finished(decision) => decision,
-                Planning::Suspended(pending) => return Ok(Decision::CallExternal(pending)),
-            };
+        let decision = match calls.plan(|calls| self.select_and_plan(call, context, state, calls)) {
+            Planning::Finished(decision) => decision,
+            Planning::Suspended(pending) => return Ok(Decision::CallExternal(pending)),
+        };
         // A commit makes an expiry final by itself, because it conflicts with any renewal of what it
         // read. That does not hold for the rows of a list.
         let is_final = matches!(decision, Ok(Decision::Commit(_))) && !call.kind().is_list;
@@ -114,8 +127,8 @@ impl Pipeline {
         }
     }
 
-    /// Identifies the caller, then routes, authorizes and plans the call, all on one state.
-    fn authenticate_and_plan(
+    /// Selects the call's namespace, and decides the call there.
+    fn select_and_plan(
         &self,
         call: &dyn AnyCall,
         context: &Context,
@@ -125,24 +138,55 @@ impl Pipeline {
         let parameters =
             CallParameters::new(call, context.raw_parameters.as_ref(), self.declared_fields);
         let ttl_config = self.state.ttl.load();
-        let token_context = token::Context {
+        let root = token::Context {
             client_certificates: context.client_certificates(),
             wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl),
             ..pinned.context(view, keys, &ttl_config, &parameters, context.address())
         };
 
-        let audit_is_enabled = self.audit.is_enabled();
-        if audit_is_enabled {
-            let path = call.path();
-            context.audit.set_path(path, token_context, &keys.barrier);
-        }
+        let selection = match Selection::new(root, context, Some(call)) {
+            Ok(selection) => selection,
+            Err(error) => return Ok(Decision::Respond(Err(error))),
+        };
 
-        if let Some(plan) =
-            self.plan_unauthenticated(call, context, token_context, external_results)
+        root.in_namespace(&selection.namespace, |selected| {
+            if self.audit.is_enabled() {
+                context.audit.set_path(call.path(), selected, &keys.barrier);
+                if !selection.exists() {
+                    context.audit.clear_mount();
+                }
+            }
+
+            let decision =
+                self.authenticate_and_plan(call, context, (selected, &selection), external_results);
+            if decision.as_ref().map_or(true, Decision::is_failure)
+                && selection.exists()
+                && let Err(error) = check_split(selected, context.token().ok(), call)
+            {
+                return Ok(Decision::Respond(Err(error)));
+            }
+
+            decision
+        })
+    }
+
+    /// Identifies the caller, then routes, authorizes and plans the call, all on one state.
+    fn authenticate_and_plan(
+        &self,
+        call: &dyn AnyCall,
+        context: &Context,
+        (token_context, selection): (token::Context<'_>, &Selection),
+        external_results: &ExternalCalls,
+    ) -> Result<Decision, Error> {
+        let view = token_context.view;
+
+        if selection.is_available()
+            && let Some(plan) =
+                self.plan_unauthenticated(call, context, token_context, external_results)
         {
             let txn = plan.failure_writes;
 
-            return Ok(match to_decision(view, plan.result) {
+            return Ok(match to_decision(token_context, plan.result) {
                 Decision::Respond(Err(error)) if !txn.is_empty() => Decision::Commit(Commit {
                     reads: view.take_reads(),
                     txn,
@@ -157,20 +201,24 @@ impl Pipeline {
             Ok(caller) => caller,
             Err(error) => return Ok(Decision::Respond(Err(error.into()))),
         };
-        if audit_is_enabled {
+        if self.audit.is_enabled() {
             context.audit.set_caller(&caller);
         }
 
         let scope = Scope {
             context: token_context,
+            requested: &selection.requested,
             caller: &caller,
             deadline: context.deadline,
             external_results,
         };
         if caller.is_use_limited() && !is_exempt_from_use_limit(call, &scope) {
-            self.decide_use_limited(call, scope, context)
+            self.decide_use_limited(call, scope, context, selection)
         } else {
-            Ok(to_decision(view, self.plan(call, scope, context)))
+            Ok(to_decision(
+                token_context,
+                self.check_and_plan(call, scope, context, selection),
+            ))
         }
     }
 
@@ -218,6 +266,7 @@ impl Pipeline {
         call: &dyn AnyCall,
         scope: Scope<'_>,
         context: &Context,
+        selection: &Selection,
     ) -> Result<Decision, Error> {
         if !self.state.node.is_active() {
             return Ok(Decision::Forward);
@@ -233,12 +282,14 @@ impl Pipeline {
             caller: &spend.response,
             ..scope
         };
-        let response = self.plan(call, scope, context).map(|planned| {
-            let (writes, success) = planned.split();
-            txn.append(writes);
-            success
-        });
-        quota::update_lease_counts(view, &mut txn, &mut SystemRandom)?;
+        let response = self
+            .check_and_plan(call, scope, context, selection)
+            .map(|planned| {
+                let (writes, success) = planned.split();
+                txn.append(writes);
+                success
+            });
+        quota::update_lease_counts(scope.context, &mut txn, &mut SystemRandom)?;
 
         Ok(Decision::Commit(Commit {
             reads: view.take_reads(),
@@ -246,6 +297,21 @@ impl Pipeline {
             response,
             spends_use: true,
         }))
+    }
+
+    /// Plans the call of an identified caller, if the caller can use the namespace.
+    fn check_and_plan(
+        &self,
+        call: &dyn AnyCall,
+        scope: Scope<'_>,
+        context: &Context,
+        selection: &Selection,
+    ) -> Result<Planned<CallResponse>, Error> {
+        selection
+            .check_caller(&scope, || call.authorize(scope).map(drop))
+            .inspect_err(|_| context.audit.set_denied())?;
+
+        self.plan(call, scope, context)
     }
 
     /// Authorizes and plans the call of an identified caller, and wraps its response.
@@ -371,15 +437,18 @@ fn is_exempt_from_use_limit(call: &dyn AnyCall, scope: &Scope<'_>) -> bool {
 }
 
 /// Updates the lease count quotas for a plan that spends no token use, and decides what to do with it.
-fn to_decision(view: &View<'_>, planned: Result<Planned<CallResponse>, Error>) -> Decision {
+fn to_decision(
+    context: token::Context<'_>,
+    planned: Result<Planned<CallResponse>, Error>,
+) -> Decision {
     let planned = planned.and_then(|mut planned| {
-        quota::update_lease_counts(view, &mut planned.txn, &mut SystemRandom)?;
+        quota::update_lease_counts(context, &mut planned.txn, &mut SystemRandom)?;
         Ok(planned.split())
     });
 
     match planned {
         Ok((txn, success)) if !txn.is_empty() => Decision::Commit(Commit {
-            reads: view.take_reads(),
+            reads: context.view.take_reads(),
             txn,
             response: Ok(success),
             spends_use: false,

@@ -27,6 +27,12 @@ impl ExpectedMount {
     /// Checks the mount in the state that the call is planned on. The error describes the mount, so
     /// call this only after authorization.
     pub(super) fn check(&self, context: token::Context<'_>) -> Result<(), Error> {
+        if self.path.is_empty() {
+            return Err(Error::invalid_argument(
+                "mount: must be the path of a mount, not of a namespace",
+            ));
+        }
+
         let path = Path::parse_logical(&self.path)
             .map_err(|error| Error::invalid_argument(format!("mount: {error}")))?;
         let mount = mount_for_path(context, &path)?

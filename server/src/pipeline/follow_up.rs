@@ -15,7 +15,7 @@ use tenure_core::{
     dedupe::SavedResponse,
     lease::credential::{self, ChangeOutcome, PendingRevocations, RevocationTarget},
     state::View,
-    types::{MountId, UnixMillis, limits::CLEANUP_ROWS_MAX},
+    types::{MountId, Namespace, UnixMillis, limits::CLEANUP_ROWS_MAX},
 };
 use tenure_edge::listen::Applied;
 use tokio::{
@@ -70,6 +70,7 @@ impl Pipeline {
                 let task = IssueTask {
                     state: state.clone(),
                     credentials: Arc::clone(credentials),
+                    namespace: context.planned_namespace()?,
                     issue: *issue,
                     deferred_response,
                 };
@@ -114,7 +115,15 @@ impl Pipeline {
                 Ok(response)
             }
             FollowUp::Revoke(revocation) => {
-                wait_for_revocation(state, credentials, &revocation, context.deadline).await?;
+                let namespace = context.planned_namespace()?;
+                wait_for_revocation(
+                    state,
+                    credentials,
+                    &namespace,
+                    &revocation,
+                    context.deadline,
+                )
+                .await?;
                 Ok(response)
             }
         }
@@ -141,6 +150,7 @@ impl Pipeline {
 struct IssueTask {
     state: State,
     credentials: Arc<CredentialManager>,
+    namespace: Namespace,
     issue: PendingCredential,
     /// The response, if it can only be completed once the credential exists.
     deferred_response: Option<DeferredResponse>,
@@ -237,7 +247,7 @@ impl IssueTask {
             Ok(txn)
         };
 
-        commit(&self.state, confirm)
+        commit_in(&self.state, &self.namespace, confirm)
             .await
             .map_err(Error::after_commit)?;
         if is_confirmed.load(Relaxed) {
@@ -262,7 +272,7 @@ impl IssueTask {
             }
             Ok(txn)
         };
-        if let Err(error) = commit(&self.state, abandon).await {
+        if let Err(error) = commit_in(&self.state, &self.namespace, abandon).await {
             tracing::debug!(
                 reason = error.reason,
                 "failed to revoke an undelivered credential; it will expire shortly"
@@ -271,10 +281,23 @@ impl IssueTask {
     }
 }
 
+/// Like [`commit`], but plans in `namespace`.
+async fn commit_in(
+    state: &State,
+    namespace: &Namespace,
+    planner: TxnPlanner<'_>,
+) -> Result<bool, Error> {
+    commit(state, &|root, random| {
+        root.in_namespace(namespace, |context| planner(context, random))
+    })
+    .await
+}
+
 /// Waits, for a bounded time, until credentials have been revoked in their external systems.
 async fn wait_for_revocation(
     state: &State,
     credentials: &CredentialManager,
+    namespace: &Namespace,
     revocation: &AwaitedRevocation,
     deadline: Instant,
 ) -> Result<(), Error> {
@@ -287,14 +310,14 @@ async fn wait_for_revocation(
     let mut started_at = None;
     loop {
         let (now, Some(pending)) =
-            pending_revocations(state, &revocation.credentials, deadline).await?
+            pending_revocations(state, namespace, &revocation.credentials, deadline).await?
         else {
             return Ok(());
         };
 
         if started_at.is_none() {
             started_at = Some(now);
-            commit(state, &|context, random| {
+            commit_in(state, namespace, &|context, random| {
                 Ok(credential::retry_now(
                     context,
                     &revocation.credentials,
@@ -321,7 +344,7 @@ async fn wait_for_revocation(
             );
             let force_revoke: TxnPlanner<'_> =
                 &|context, _| Ok(credential::force_delete(context, prefix, CLEANUP_ROWS_MAX)?);
-            if commit(state, force_revoke).await? {
+            if commit_in(state, namespace, force_revoke).await? {
                 continue;
             }
         }
@@ -352,12 +375,13 @@ async fn wait_for_revocation(
 /// Returns the current cluster time, and the revocations that are still pending, if any.
 async fn pending_revocations(
     state: &State,
+    namespace: &Namespace,
     revocation: &RevocationTarget,
     deadline: Instant,
 ) -> Result<(UnixMillis, Option<PendingRevocations>), Error> {
     let pinned = state.pin_local(deadline).await?;
     let keys = state.keys.get().ok_or_else(Error::sealed)?;
-    let view = View::root(&pinned.state, &keys.barrier);
+    let view = View::new(&pinned.state, &keys.barrier, namespace.clone());
     let ttl = state.ttl.load_full();
     let context = pinned.context(&view, &keys, &ttl, &(), None);
     let pending = credential::pending(context, revocation)?;

@@ -231,11 +231,11 @@ pub fn prepare_forward(
         .peer_channel(leader)
         .map_err(|_| Status::from(Error::no_active_node()))?;
 
+    let namespace = context.requested_namespace.to_forwarded();
     let window = &context.options.list.window;
     let call = ForwardRequest {
-        // A request for wrapping carries a higher format version. That makes a node without
-        // wrapping support reject the call, instead of returning an unwrapped response.
-        format: FORMAT + u32::from(context.wrap.is_some()),
+        format: message_format(context.wrap.is_some(), namespace.is_some()),
+        namespace,
         method: method.to_owned(),
         body,
         token: context.token_bytes(),
@@ -272,6 +272,13 @@ pub fn prepare_forward(
     };
 
     Ok((channel, call))
+}
+
+/// Returns the format number of a forwarded call. Wrapping and a namespace each raise it. A node that
+/// does not know one of these fields therefore rejects the call, instead of returning an unwrapped
+/// response or running it in the root namespace.
+pub fn message_format(is_wrapped: bool, has_namespace: bool) -> u32 {
+    FORMAT + u32::from(is_wrapped) + u32::from(has_namespace)
 }
 
 /// Returns whether a call failed because no node is active, in which case it was not started.

@@ -5,6 +5,7 @@
 //! |---|---|---|
 //! | rate limit | `call` | `rate_limit.rs` |
 //! | admit a write | `execute` | `write_admission.rs` |
+//! | select the namespace | `execute_authorized` | `namespace/` |
 //! | authenticate, route, authorize, plan | `execute_authorized` in `execution.rs` | `decide.rs` |
 //! | restrict an open snapshot | `execute_authorized` | `read_only.rs` |
 //! | audit the request | `execute_authorized` | `audit.rs` |
@@ -49,6 +50,7 @@ mod interrupted_issue;
 mod list_window;
 mod lists;
 mod lockout;
+mod namespace;
 pub mod older_leader;
 mod parameters;
 mod planned;
@@ -76,6 +78,7 @@ pub use self::{
     expected_mount::ExpectedMount,
     external_work::ExternalWork,
     list_window::ListWindow,
+    namespace::{RequestedNamespace, is_misrouted},
     parameters::{CallParameters, RawParameters},
     planned::{Planned, UnauthenticatedPlan},
     rate_limit::RateLimitExempt,

@@ -17,7 +17,8 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{
-    AnyCall, CallKind, CallParameters, CallResponse, Context, Pipeline, Scope, UnauthenticatedScope,
+    AnyCall, CallKind, CallParameters, CallResponse, Context, Pipeline, Scope,
+    UnauthenticatedScope, namespace::Selection,
 };
 use crate::{error::Error, reason};
 
@@ -32,8 +33,8 @@ impl Pipeline {
     ///
     /// # Errors
     /// The call needs a higher cluster version, or is an engine-specific gRPC call on the wrong
-    /// type of mount, which an older release does not check. Every other outcome is left to the
-    /// active node.
+    /// type of mount, which an older release does not check, or is denied in a namespace. Every other
+    /// outcome is left to the active node.
     pub(super) async fn check_for_older_leader(
         &self,
         call: &dyn AnyCall,
@@ -49,6 +50,8 @@ impl Pipeline {
         match self.plan_and_discard(call, context).await {
             Err(error) if error.reason == VersionTooLow::REASON => Err(error),
             Err(error) if error.reason == reason::WRONG_MOUNT_TYPE => Err(error),
+            // The leader may be too old for namespaces, and would then reject the message's format.
+            Err(error) if !context.requested_namespace.is_root() && is_denial(&error) => Err(error),
             _ => Ok(()),
         }
     }
@@ -65,9 +68,16 @@ impl Pipeline {
         let parameters =
             CallParameters::new(call, context.raw_parameters.as_ref(), self.declared_fields);
         let ttl_config = self.state.ttl.load();
-        let token_context = token::Context {
+        let root = token::Context {
             wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl),
             ..pinned.context(&view, &keys, &ttl_config, &parameters, context.address())
+        };
+
+        let selection = Selection::new(root, context, Some(call))?;
+        let view = view.in_namespace(&selection.namespace);
+        let token_context = token::Context {
+            view: &view,
+            ..root
         };
 
         let external_results = self.external_work.new_results();
@@ -77,17 +87,23 @@ impl Pipeline {
             mfa_headers: &context.mfa_headers,
             external_results: &external_results,
         };
-        if let Some(planned) = call.plan_unauthenticated(&unauthenticated) {
+        if selection.is_available()
+            && let Some(planned) = call.plan_unauthenticated(&unauthenticated)
+        {
             return planned.result.map(drop);
         }
 
         let caller = token::identify(token_context, context.token()?)?;
-        let permitted = call.authorize(Scope {
+        let scope = Scope {
+            requested: &selection.requested,
             context: token_context,
             caller: &caller,
             deadline: context.deadline,
             external_results: &external_results,
-        })?;
+        };
+        selection.check_caller(&scope, || Ok(()))?;
+
+        let permitted = call.authorize(scope)?;
         if let Some(expected) = &context.expected_mount {
             expected.check(token_context)?;
         }
@@ -109,6 +125,10 @@ pub(super) fn check_result(
         Ok(response) => check_raise(kind, response),
         Err(status) => check_method_is_known(status),
     }
+}
+
+fn is_denial(error: &Error) -> bool {
+    matches!(error.code, Code::Unauthenticated | Code::PermissionDenied)
 }
 
 fn check_method_is_known(status: &Status) -> Result<(), Error> {

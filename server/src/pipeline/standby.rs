@@ -23,7 +23,12 @@ impl Pipeline {
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::root(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load();
-        Ok(call.runs_on_standby(pinned.context(&view, &keys, &ttl, &(), None)))
+        let root = pinned.context(&view, &keys, &ttl, &(), None);
+
+        let found = context.requested_namespace.locate(root, "");
+        Ok(found.is_some_and(|(namespace, _)| {
+            root.in_namespace(&namespace, |context| call.runs_on_standby(context))
+        }))
     }
 
     /// Returns whether a standby must forward the call instead of auditing and acting on this

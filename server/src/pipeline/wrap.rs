@@ -206,11 +206,13 @@ impl Pipeline {
         };
 
         let ttl = self.state.ttl.load();
+        let namespace = context.planned_namespace()?;
         let mut wrapped = None;
         let committed = self.state.commit(context.deadline, |pinned, view, keys| {
+            let view = &view.in_namespace(&namespace);
             let token_context = pinned.context(view, keys, &ttl, &(), None);
             let mut planned = wrapping.create_wrapping_token(token_context, &rendered)?;
-            quota::update_lease_counts(view, &mut planned.txn, &mut SystemRandom)?;
+            quota::update_lease_counts(token_context, &mut planned.txn, &mut SystemRandom)?;
             wrapped = Some(planned.response);
             Ok(Some(planned.txn))
         });

@@ -117,7 +117,9 @@ impl Configurator {
             .as_object()
             .is_some_and(|methods| methods.len() < 2)
         {
-            tracing::warn!("the configuration enables no auth method, so nobody can log in");
+            tracing::warn!(
+                "the configuration enables no auth method, so nobody can log in to the root namespace"
+            );
         }
 
         fail::fail_point!("self_init::before_revoke", |_| std::process::abort());

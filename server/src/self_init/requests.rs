@@ -21,6 +21,7 @@ use super::{
 use crate::{
     api::http::{Operation, generic},
     config::{EvalType, Expression, InitializeRequest, InitializeStanza, Source},
+    pipeline::RequestedNamespace,
 };
 
 /// Evaluates every value that does not depend on an earlier request. `allows_audit` is whether
@@ -126,9 +127,16 @@ impl Prepared {
 
         let token = typed("token", &request.token, EvalType::String, started)?;
         let mut headers = headers(typed("headers", &request.headers, EvalType::Map, started)?)?;
+        let namespace =
+            RequestedNamespace::from_headers(&headers).map_err(|error| error.message)?;
         if !matches!(method, "GET" | "LIST" | "SCAN") {
             // The ID changes if the operator corrects the request.
-            let content = Zeroizing::new(format!("{} {method} {target} {}", request.name, *body));
+            let content = Zeroizing::new(format!(
+                "{} {method} {}{target} {}",
+                request.name,
+                namespace.path(),
+                *body
+            ));
             let id = hex::encode(digest(&SHA256, content.as_bytes()));
             let id = HeaderValue::from_str(&id[..32]).map_err(|error| error.to_string())?;
             headers.insert("x-tenure-request-id", id);

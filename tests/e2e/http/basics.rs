@@ -316,7 +316,7 @@ fn invalid_requests_get_the_right_status() {
             ("GET", "/", "", "", 404),
             ("GET", &query, "", "", 400),
             ("GET", "/v1/sys/health?activecode=abc", "", "", 400),
-            ("GET", "/v1/sys/health", "x-vault-namespace: a\r\n", "", 404),
+            ("GET", "/v1/sys/health", "x-vault-namespace: a\r\n", "", 200),
             ("GET", "/v1/sys/health", "x-vault-namespace: \r\n", "", 200),
             ("GET", "/v1/sys/health", "x-vault-namespace: root\r\n", "", 200),
             ("GET", "/v1/sys/health", "x-vault-request: true\r\n", "", 200),

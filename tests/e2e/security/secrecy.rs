@@ -127,7 +127,7 @@ async fn exercise_http(cluster: &ServerCluster, index: usize) -> TestResult {
     let headers =
         format!("x-vault-token: {}\r\nx-vault-namespace: {}\r\n", name("token"), name("namespace"));
     let target = "/v1/auth/token/lookup-self";
-    http.send("GET", target, &headers, "").await?.must_be(404)?;
+    http.send("GET", target, &headers, "").await?.must_be(403)?;
     let wrong = name("wrong");
     http.with_token(&wrong).request("GET", "auth/token/lookup-self", "").await?.must_be(403)?;
     Ok(())

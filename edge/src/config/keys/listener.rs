@@ -288,7 +288,10 @@ pub(super) const COMMON_UNSUPPORTED: UnsupportedKeys = &[
     ("max_json_string_value_length", Ignored(JSON_LIMITS)),
     ("max_json_object_entry_count", Ignored(JSON_LIMITS)),
     ("max_json_array_element_count", Ignored(JSON_LIMITS)),
-    ("chroot_namespace", Rejected("Tenure has no namespaces")),
+    (
+        "chroot_namespace",
+        Rejected("a listener cannot be restricted to a namespace"),
+    ),
     (
         "custom_response_headers",
         Ignored("custom response headers are not supported"),

@@ -160,6 +160,20 @@ pub(super) async fn serve(
     }
 }
 
+/// Returns whether an HTTP route serves `path`, which may start with namespaces.
+fn has_route(
+    services: &Services,
+    request: &Request<Bytes>,
+    operation: Operation,
+    path: &str,
+) -> bool {
+    let may_have_prefix = path.contains("/sys/") || path.contains("/auth/");
+    let split =
+        may_have_prefix.then(|| services.pipeline.namespace_prefix(request, path, |_| true));
+
+    generic::serves(operation, split.flatten().map_or(path, |(_, local)| local))
+}
+
 async fn serve_as<C: Generic>(
     services: &Arc<Services>,
     request: Request<Bytes>,
@@ -167,7 +181,7 @@ async fn serve_as<C: Generic>(
     let Ok(mut call) = C::decode(request.get_ref().clone()) else {
         return Err(request);
     };
-    if !generic::serves(C::OPERATION, call.path()) {
+    if !has_route(services, &request, C::OPERATION, call.path()) {
         return Err(request);
     }
 

@@ -4,6 +4,7 @@
 mod entries;
 mod framing;
 mod generic;
+mod namespace;
 mod streams;
 mod typed;
 
@@ -17,7 +18,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use prost::Message;
-use tenure_edge::{limits::REQUEST_BYTES_CEILING, listen::check_namespace};
+use tenure_edge::limits::REQUEST_BYTES_CEILING;
 use tenure_proto::{BytesCodec, Rpc, v1};
 use tonic::{
     Status,
@@ -35,7 +36,7 @@ use crate::{
     error::Error,
     limits::REFLECTION_REQUEST_BYTES_MAX,
     operations::{self, MethodHandler},
-    pipeline::{AnyCall, CallOptions, CallResponse, Pipeline},
+    pipeline::{AnyCall, CallOptions, CallResponse, Pipeline, RequestedNamespace, is_misrouted},
 };
 
 /// The metadata key that carries the `WrapInfo` of a wrapped response.
@@ -85,10 +86,6 @@ impl Service<Request<Body>> for GrpcApi {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        if let Err(status) = check_namespace(request.headers()) {
-            return Box::pin(async move { Ok(status.into_http()) });
-        }
-
         let services = Arc::clone(&self.services);
         // Check streams first, because their messages are also in the operations table.
         if let Some(serve) = streams::handler(request.uri().path()) {
@@ -143,44 +140,76 @@ impl UnaryService<Bytes> for UnaryHandler {
         Box::pin(async move {
             entries::check(&path, request.get_ref())?;
 
-            let decode = match method {
-                UnaryMethod::Typed(serve) => {
-                    let reply = serve(&services.pipeline, request).await?;
-                    return Ok(attach_wrap_info(reply).map(CallResponse::into_bytes));
+            let copy = services
+                .pipeline
+                .may_misroute()
+                .then(|| copy_request(&request));
+            match (serve_unary(&services, &path, method, request).await, copy) {
+                (Err(status), Some(copy)) if is_misrouted(&status) => {
+                    services.pipeline.catch_up(copy.extensions()).await?;
+                    Box::pin(serve_unary(&services, &path, method, copy)).await
                 }
-                UnaryMethod::Direct(MethodHandler::Call(decode)) => decode,
-                UnaryMethod::Direct(MethodHandler::Unauthenticated(serve)) => {
-                    let remote = request.remote_addr();
-                    if let Some(audit_path) = unauthenticated_write_path(&path) {
-                        let audit = &services.pipeline.audit;
-                        IncomingRequest::begin(request.extensions(), audit, audit_path).await;
-                    }
-
-                    let reply = serve(&services.pipeline.instance, request.into_inner(), remote);
-                    let mut response = tonic::Response::new(reply.await?.into_bytes());
-                    response.disable_compression();
-                    return Ok(response);
-                }
-            };
-
-            let request = match generic::serve(&services, &path, request).await {
-                Ok(mut result) => {
-                    result
-                        .iter_mut()
-                        .for_each(tonic::Response::disable_compression);
-                    return Ok(attach_wrap_info(result?).map(CallResponse::into_bytes));
-                }
-                Err(request) => request,
-            };
-
-            let (metadata, extensions, body) = request.into_parts();
-            let call = decode(body)
-                .map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
-            let request = tonic::Request::from_parts(metadata, extensions, call);
-            let reply = execute(&services.pipeline, request).await?;
-            Ok(attach_wrap_info(reply).map(CallResponse::into_bytes))
+                (result, _) => result,
+            }
         })
     }
+}
+
+fn copy_request(request: &tonic::Request<Bytes>) -> tonic::Request<Bytes> {
+    tonic::Request::from_parts(
+        request.metadata().clone(),
+        request.extensions().clone(),
+        request.get_ref().clone(),
+    )
+}
+
+/// Decodes and serves a unary call. `path` is the method's.
+async fn serve_unary(
+    services: &Arc<Services>,
+    path: &str,
+    method: UnaryMethod,
+    request: tonic::Request<Bytes>,
+) -> Result<tonic::Response<Bytes>, Status> {
+    let decode = match method {
+        UnaryMethod::Typed(serve) => {
+            let reply = serve(&services.pipeline, request).await?;
+            return Ok(attach_wrap_info(reply).map(CallResponse::into_bytes));
+        }
+        UnaryMethod::Direct(MethodHandler::Call(decode)) => decode,
+        UnaryMethod::Direct(MethodHandler::Unauthenticated(serve)) => {
+            if path != v1::GetSealStatusRequest::METHOD {
+                RequestedNamespace::from_request(&request)?.require_root()?;
+            }
+
+            let remote = request.remote_addr();
+            if let Some(audit_path) = unauthenticated_write_path(path) {
+                let audit = &services.pipeline.audit;
+                IncomingRequest::begin(request.extensions(), audit, audit_path).await;
+            }
+
+            let reply = serve(&services.pipeline.instance, request.into_inner(), remote);
+            let mut response = tonic::Response::new(reply.await?.into_bytes());
+            response.disable_compression();
+            return Ok(response);
+        }
+    };
+
+    let request = match generic::serve(services, path, request).await {
+        Ok(mut result) => {
+            result
+                .iter_mut()
+                .for_each(tonic::Response::disable_compression);
+            return Ok(attach_wrap_info(result?).map(CallResponse::into_bytes));
+        }
+        Err(request) => request,
+    };
+
+    let (metadata, extensions, body) = request.into_parts();
+    let call = decode(body)
+        .map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
+    let request = tonic::Request::from_parts(metadata, extensions, call);
+    let reply = execute(&services.pipeline, request).await?;
+    Ok(attach_wrap_info(reply).map(CallResponse::into_bytes))
 }
 
 /// Takes a decoded call through the pipeline.
@@ -188,6 +217,7 @@ async fn execute(
     pipeline: &Pipeline,
     request: tonic::Request<Box<dyn AnyCall>>,
 ) -> Result<tonic::Response<CallResponse>, Status> {
+    let request = namespace::enter(pipeline, request);
     let is_list = request.get_ref().kind().is_list;
     let mut reply = pipeline.call(request, CallOptions::default()).await?;
     // The compressed length would leak information about secrets in the response.

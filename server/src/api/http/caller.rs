@@ -3,11 +3,13 @@
 use http::HeaderName;
 use tonic::{Extensions, metadata::MetadataMap};
 
+use super::{Operation, has_own_route};
 use crate::{
+    error::Error,
     operations::Refused,
     pipeline::{
-        AnyCall, CallOptions, Context, ListOptions, ListWindow, RawParameters,
-        UnauthenticatedEndpoint, token_from_metadata,
+        AnyCall, CallOptions, Context, ListOptions, ListWindow, Pipeline, RawParameters,
+        RequestedNamespace, UnauthenticatedEndpoint, token_from_metadata,
         wrap::{HttpPath, WRAP_TTL},
     },
 };
@@ -26,13 +28,36 @@ pub struct HttpCaller {
     pub metadata: MetadataMap,
     /// The connection details from the listener.
     pub extensions: Extensions,
-    /// The request path below `/v1/`.
+    /// The request path below `/v1/`, or below its namespace once that has been entered.
     pub path: String,
     /// The fields as the client sent them. `None` if the call takes the raw body.
     pub raw_parameters: Option<RawParameters>,
 }
 
 impl HttpCaller {
+    /// Moves the namespaces at the start of the path into the request.
+    pub fn enter_namespace(mut self, pipeline: &Pipeline, operation: Operation) -> Self {
+        let mut head = tonic::Request::from_parts(self.metadata, self.extensions, ());
+        let local = pipeline.enter_namespace(&mut head, &self.path, |local| {
+            operation == Operation::Help || has_own_route(local)
+        });
+
+        let prefix_bytes = self.path.len() - local.len();
+        self.path.drain(..prefix_bytes);
+
+        let (metadata, extensions, ()) = head.into_parts();
+        Self {
+            metadata,
+            extensions,
+            ..self
+        }
+    }
+
+    /// Returns the namespace that the request names.
+    pub fn namespace(&self) -> Result<RequestedNamespace, Error> {
+        RequestedNamespace::from_parts(self.metadata.as_ref(), &self.extensions)
+    }
+
     /// Returns whether this listener allows such a call without a token.
     pub fn allows_unauthenticated(&self, unauthenticated: Option<UnauthenticatedEndpoint>) -> bool {
         let context = Context::from_request(&self.request(()), CallOptions::default());

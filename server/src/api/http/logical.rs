@@ -21,7 +21,7 @@ use super::{
     route::{LOGICAL, Route, delete, list, patch, read, scan, write},
     seconds, token, unsupported,
 };
-use crate::{error::Error, state::State};
+use crate::{error::Error, pipeline::RequestedNamespace, state::State};
 
 /// The content type of a PATCH.
 const MERGE_PATCH: &[u8] = b"application/merge-patch+json";
@@ -32,13 +32,18 @@ fn path(input: &Input) -> String {
 
 /// Returns the type of the mount that serves a path, or an empty string if this node does not have
 /// the mount yet. Call it only for a request that has succeeded.
-pub fn mount_type(state: &State, path: &str) -> String {
+pub fn mount_type(state: &State, requested: &RequestedNamespace, path: &str) -> String {
     let find = || {
         let path = Path::parse_logical(path.trim_end_matches('/')).ok()?;
         let (pinned, keys) = state.try_pin_local()?;
         let view = View::root(&pinned.state, &keys.barrier);
         let ttl = state.ttl.load();
-        let mount = mount_for_path(pinned.context(&view, &keys, &ttl, &(), None), &path).ok()??;
+        let root = pinned.context(&view, &keys, &ttl, &(), None);
+
+        let (namespace, _) = requested.locate(root, "")?;
+        let mount = root
+            .in_namespace(&namespace, |context| mount_for_path(context, &path))
+            .ok()??;
         Some(mount.backend.clone())
     };
     // Mount listings show the backends under `sys/` as one mount.

@@ -14,7 +14,7 @@ use crate::{
 const OPERATION_PARAMETERS: [&str; 3] = ["list", "scan", "help"];
 
 /// The decoded parameters of a query. They may hold secrets, so this has no `Debug`.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct QueryParams {
     pairs: Vec<(String, String)>,
     /// If set, lookups find no parameters.

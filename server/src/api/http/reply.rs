@@ -357,6 +357,14 @@ impl Reply {
         }
     }
 
+    /// Adds a field to the envelope, beside `data`.
+    pub fn with_top_level_field(mut self, name: &str, value: Value) -> Self {
+        if let Content::Enveloped(envelope) = &mut self.content {
+            envelope.top_level_fields.insert(name.to_owned(), value);
+        }
+        self
+    }
+
     /// Records that the list has more names.
     pub fn set_has_more(&mut self) {
         if let Content::Enveloped(envelope) = &mut self.content {

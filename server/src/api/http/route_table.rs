@@ -96,6 +96,14 @@ pub fn pattern_of(raw: &str) -> &'static str {
     tree().find(path).map_or(LOGICAL, |(pattern, _)| pattern)
 }
 
+/// Returns whether a path below `/v1/` has another route than that of the mounts.
+pub fn has_own_route(path: &str) -> bool {
+    let path = format!("/v1/{}", path.trim_end_matches('/'));
+    tree()
+        .find(&path)
+        .is_some_and(|(pattern, _)| pattern != LOGICAL)
+}
+
 /// Finds the route of a canonical path.
 pub fn find(operation: Operation, path: &str) -> RouteMatch {
     // Vault and OpenBao list `a` and `a/` alike, but treat them as different paths in a read.

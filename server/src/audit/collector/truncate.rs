@@ -14,7 +14,7 @@ use crate::audit::json_text::escape_line_separators;
 type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
 /// The fields that remain if a record is too large even without its data.
-const ESSENTIAL_FIELDS: [&str; 15] = [
+const ESSENTIAL_FIELDS: [&str; 19] = [
     "time",
     "type",
     "error",
@@ -22,8 +22,12 @@ const ESSENTIAL_FIELDS: [&str; 15] = [
     "auth.client_token",
     "auth.display_name",
     "auth.entity_id",
+    "auth.namespace.id",
+    "auth.namespace.path",
     "auth.policy_results.allowed",
     "request.id",
+    "request.namespace.id",
+    "request.namespace.path",
     "request.operation",
     "request.path",
     "request.remote_address",
@@ -144,6 +148,17 @@ mod tests {
         record["truncated"] = json!(true);
         record["response"]["data"] = json!({ "truncated": true });
         assert_eq!(shorter, record);
+    }
+
+    #[test]
+    fn the_namespaces_remain() {
+        let part = json!({ "namespace": { "id": "1".repeat(32), "path": "shop/" } });
+        let record = json!({ "auth": part, "request": part, "error": "x".repeat(2_000) });
+
+        let shorter = truncated(&record, 1_000);
+
+        assert_eq!(shorter["auth"], part);
+        assert_eq!(shorter["request"], part);
     }
 
     #[test]

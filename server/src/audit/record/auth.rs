@@ -11,7 +11,8 @@ use tenure_core::{
 
 use super::{
     hashes::DeviceHasher,
-    input::{AuditedRequest, ROOT},
+    input::AuditedRequest,
+    namespace::{AuditedNamespace, NamespacePart},
 };
 use crate::operations::convert::timestamp;
 
@@ -36,6 +37,8 @@ pub(super) struct Auth<'a> {
     pub(super) metadata: BTreeMap<&'a str, &'a str>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) entity_id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) namespace: Option<NamespacePart<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) policy_results: Option<PolicyResults<'a>>,
     pub(super) token_type: &'a str,
@@ -67,9 +70,12 @@ pub(super) struct PolicyResults<'a> {
 
 impl<'a> PolicyResults<'a> {
     pub(super) fn new(allowed: bool, request: &AuditedRequest<'a>) -> Self {
+        let namespace = request
+            .caller
+            .map(|caller| caller.entry().record().namespace.id());
         let granting = |name| GrantingPolicy {
             name,
-            namespace_id: ROOT,
+            namespace_id: namespace.unwrap_or_default().to_string(),
             kind: "acl",
         };
         let is_root = request.caller.is_some_and(CallerToken::is_root);
@@ -82,7 +88,7 @@ impl<'a> PolicyResults<'a> {
 
         let granted_by = match &rule {
             _ if !allowed => Vec::new(),
-            _ if is_root => vec![ROOT],
+            _ if is_root => vec!["root"],
             Some(rule) => rule.policies.clone(),
             None => Vec::new(),
         };
@@ -98,7 +104,7 @@ impl<'a> PolicyResults<'a> {
 #[derive(Serialize)]
 pub(super) struct GrantingPolicy<'a> {
     pub(super) name: &'a str,
-    pub(super) namespace_id: &'static str,
+    pub(super) namespace_id: String,
     #[serde(rename = "type")]
     pub(super) kind: &'static str,
 }
@@ -122,6 +128,7 @@ impl AuditedLogin<'_> {
             display_name: self.user.display_name.as_str(),
             metadata: self.user.meta.iter().collect(),
             entity_id: self.user.entity.to_string(),
+            namespace: request.namespace.to_auth_part(),
             policy_results: Some(PolicyResults::new(true, request)),
             mfa_required: self.mfa_required,
             ..Auth::unauthenticated()
@@ -147,7 +154,11 @@ pub(super) struct RenderedAuth {
 }
 
 impl RenderedAuth {
-    pub(super) fn to_audited(&self, hasher: &DeviceHasher) -> Auth<'_> {
+    pub(super) fn to_audited<'a>(
+        &'a self,
+        hasher: &DeviceHasher,
+        request: &AuditedRequest<'a>,
+    ) -> Auth<'a> {
         Auth {
             client_token: Some(hasher.key.hash(&self.client_token)),
             accessor: Some(hasher.hash_accessor(&self.accessor)),
@@ -174,6 +185,11 @@ impl RenderedAuth {
             entity_id: self.entity_id.clone().unwrap_or_default(),
             token_type: self.token_type.as_deref().unwrap_or(DEFAULT_TOKEN_TYPE),
             token_ttl: self.lease_duration,
+            // Other calls than logins can return the token of a descendant.
+            namespace: request
+                .namespace
+                .to_auth_part()
+                .filter(|_| request.caller.is_none()),
             ..Auth::default()
         }
     }
@@ -220,6 +236,7 @@ pub(super) fn auth<'a>(
         identity_policies,
         metadata: record.meta.iter().collect(),
         entity_id: record.entity.map_or_else(String::new, |id| id.to_string()),
+        namespace: AuditedNamespace::from(&record.namespace).to_auth_part(),
         policy_results: results,
         token_type: match entry.kind() {
             TokenType::Service => "service",

@@ -8,10 +8,7 @@ use tenure_core::{
 };
 use tenure_proto::v1;
 
-use super::response::AuditedResponse;
-
-/// The only namespace.
-pub(super) const ROOT: &str = "root";
+use super::{namespace::AuditedNamespace, response::AuditedResponse};
 
 /// The request details for a record. It has no `Debug`, because it holds secrets.
 #[derive(Default)]
@@ -26,7 +23,9 @@ pub struct AuditedRequest<'a> {
     pub caller: Option<&'a CallerToken>,
     /// The requested operation.
     pub operation: Option<Operation>,
-    /// The logical path.
+    /// The request's namespace.
+    pub namespace: AuditedNamespace<'a>,
+    /// The logical path in that namespace.
     pub path: &'a str,
     /// The request data, as the text of a JSON object.
     pub data: Option<&'a str>,

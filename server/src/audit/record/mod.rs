@@ -1,5 +1,6 @@
 //! Formats audit records. Each is one line of JSON with Vault's fields, so that tools for Vault's
-//! audit log can read it. Tenure adds the deciding policy rule, as `policy_results.rule`.
+//! audit log can read it. Tenure adds the deciding policy rule, as `policy_results.rule`, and the
+//! token's namespace, as `auth.namespace`.
 //!
 //! Tokens, accessors and values are replaced with HMACs. Names, paths, policies and addresses are
 //! in plaintext.
@@ -8,6 +9,7 @@ mod auth;
 mod clip;
 mod hashes;
 mod input;
+mod namespace;
 mod parts;
 mod response;
 
@@ -25,6 +27,7 @@ use self::{
 };
 pub use self::{
     input::{AuditedHeader, AuditedOutcome, AuditedRequest},
+    namespace::AuditedNamespace,
     response::AuditedResponse,
 };
 use super::json_text::escape_line_separators;
@@ -113,7 +116,7 @@ pub fn format_records(
 
     let parsed_response = &outcome.response;
     let issued = hasher.zip(parsed_response.auth.as_ref());
-    let issued = issued.map(|(hasher, issued)| issued.to_audited(hasher));
+    let issued = issued.map(|(hasher, issued)| issued.to_audited(hasher, request));
     let response = ResponsePart {
         auth: issued.as_ref(),
         mount: request.mount.map(MountPart::new),

@@ -12,13 +12,9 @@ use super::{
     auth::Auth,
     clip::clip_text,
     hashes::DeviceHasher,
-    input::{AuditedHeader, AuditedRequest, ROOT},
+    input::{AuditedHeader, AuditedRequest},
+    namespace::NamespacePart,
 };
-
-#[derive(Serialize)]
-pub(super) struct Namespace {
-    pub(super) id: &'static str,
-}
 
 #[derive(Serialize)]
 pub(super) struct MountPart<'a> {
@@ -53,7 +49,7 @@ pub(super) struct RequestPart<'a> {
     pub(super) client_token: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) client_token_accessor: Option<&'a str>,
-    pub(super) namespace: Namespace,
+    pub(super) namespace: NamespacePart<'a>,
     pub(super) path: Cow<'a, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) data: Option<Box<RawValue>>,
@@ -95,7 +91,7 @@ impl<'a> RequestPart<'a> {
             mount: request.mount.map(MountPart::new),
             client_token: token,
             client_token_accessor: accessor,
-            namespace: Namespace { id: ROOT },
+            namespace: request.namespace.to_part(),
             path: clip_text(DeviceHasher::redact_tokens(hasher, request.path)),
             data: hasher.and_then(|hasher| {
                 hasher.hash_data((request.data?, false), request.fields, non_hmac_keys)

@@ -243,7 +243,7 @@ const UNSUPPORTED_TELEMETRY_KEYS: UnsupportedKeys = &[
     ),
     (
         "add_lease_metrics_namespace_labels",
-        Ignored("Tenure has no namespaces"),
+        Ignored("metrics have no namespace labels"),
     ),
     (
         "add_mount_point_rollback_metrics",

@@ -233,7 +233,7 @@ const UNSUPPORTED_TOP_KEYS: UnsupportedKeys = &[
     ),
     (
         "unsafe_cross_namespace_identity",
-        Ignored("Tenure has no namespaces"),
+        Ignored("groups cannot have members from other namespaces"),
     ),
     (
         "unsafe_relative_paths",
@@ -294,7 +294,7 @@ const UNSUPPORTED_TOP_KEYS: UnsupportedKeys = &[
     ),
     (
         "administrative_namespace_path",
-        Rejected("Tenure has no namespaces"),
+        Rejected("only the root namespace can administer the cluster"),
     ),
     ("sentinel", Rejected(ENTERPRISE)),
     ("secret_sync", Rejected("Tenure has no secret sync")),

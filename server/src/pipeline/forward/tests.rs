@@ -249,3 +249,13 @@ async fn a_unary_call_is_either_sent_or_withdrawn() {
         assert_eq!(gate.withdraw(), is_withdrawn_first);
     }
 }
+
+#[test]
+fn a_node_without_namespaces_rejects_the_format_of_a_call_in_one() {
+    for is_wrapped in [false, true] {
+        let highest_accepted = super::FORMAT + u32::from(is_wrapped);
+
+        assert_eq!(super::message_format(is_wrapped, false), highest_accepted);
+        assert!(super::message_format(is_wrapped, true) > highest_accepted);
+    }
+}

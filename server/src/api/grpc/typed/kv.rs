@@ -25,7 +25,7 @@ use super::{
 use crate::{
     error::Error,
     operations::convert::duration,
-    pipeline::{AnyCall, CallResponse, ExpectedMount},
+    pipeline::{AnyCall, CallResponse, ExpectedMount, RequestedNamespace},
     reason,
     state::State,
 };
@@ -50,15 +50,20 @@ impl Version {
 
 /// Returns the version to translate a call for. The pipeline checks it against the state that it
 /// plans the call on, and reports any problem with the mount or with this node.
-pub(super) async fn version(state: &State, mount: &str, deadline: Instant) -> Version {
+pub(super) async fn version(
+    state: &State,
+    namespace: &RequestedNamespace,
+    mount: &str,
+    deadline: Instant,
+) -> Version {
     let Ok(mount) = Path::parse_logical(mount) else {
         return Version::Two;
     };
     // A mount is never downgraded, but a standby may not have applied its creation or upgrade yet.
-    let mut version = stored_version(state, &mount, false, deadline).await;
+    let mut version = stored_version(state, namespace, &mount, false, deadline).await;
     if version != Some(2) {
         let deadline = deadline.min(Instant::now() + CONFIRM_TIMEOUT);
-        version = stored_version(state, &mount, true, deadline)
+        version = stored_version(state, namespace, &mount, true, deadline)
             .await
             .or(version);
     }
@@ -71,6 +76,7 @@ pub(super) async fn version(state: &State, mount: &str, deadline: Instant) -> Ve
 
 async fn stored_version(
     state: &State,
+    requested: &RequestedNamespace,
     mount: &Path,
     confirm: bool,
     deadline: Instant,
@@ -81,7 +87,12 @@ async fn stored_version(
     let view = View::root(&pinned.state, &keys.barrier);
     let ttl = state.ttl.load();
     let context = pinned.context(&view, &keys, &ttl, &(), None);
-    let mount = mount_for_path(context, mount).ok()??;
+
+    let (namespace, local) = requested.locate(context, mount.as_str())?;
+    let local = Path::parse_logical(local).ok()?;
+    let mount = context
+        .in_namespace(&namespace, |context| mount_for_path(context, &local))
+        .ok()??;
     (mount.backend == "kv").then(|| mount.version())
 }
 

@@ -34,7 +34,7 @@ use tonic::{Request, Response, Status};
 use crate::{
     error::Error,
     operations::Refused,
-    pipeline::{AnyCall, CallResponse, ExpectedMount, Pipeline},
+    pipeline::{AnyCall, CallResponse, ExpectedMount, Pipeline, RequestedNamespace},
 };
 
 /// The handler of a typed method.
@@ -122,7 +122,8 @@ fn serve<C: TypedCall>(
 
         let kv_version = match extensions.get::<Deadline>().map(|deadline| deadline.0) {
             Some(deadline) if C::NEEDS_KV_VERSION => {
-                kv::version(&pipeline.state, call.mount(), deadline).await
+                let namespace = RequestedNamespace::from_headers(metadata.as_ref())?;
+                kv::version(&pipeline.state, &namespace, call.mount(), deadline).await
             }
             _ => kv::Version::Two,
         };
