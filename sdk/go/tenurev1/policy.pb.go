@@ -1151,7 +1151,7 @@ type EffectiveRule struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The path, with its templates filled in.
+	// The path from the root namespace, with its templates filled in.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	// Whether the path has a trailing `*` or a `+` segment that acts as a wildcard.
 	Wildcard bool `protobuf:"varint,2,opt,name=wildcard,proto3" json:"wildcard,omitempty"`

@@ -19,7 +19,7 @@ const _ = grpc.SupportPackageIsVersion7
 type QuotaServiceClient interface {
 	// Creates or replaces a rate limit. The active node enforces it when the call returns, and other
 	// nodes as soon as they apply the change. Every client starts with a full allowance. Fails with
-	// INVALID_ARGUMENT if another rate limit has the same path, or the maximum of 256 is reached.
+	// INVALID_ARGUMENT if another rate limit has the same path, or the maximum of 8192 is reached.
 	// Requires `update` on `sys/quotas/rate-limit/<name>`.
 	WriteRateLimit(ctx context.Context, in *WriteRateLimitRequest, opts ...grpc.CallOption) (*WriteRateLimitResponse, error)
 	// Returns a rate limit. Fails with NOT_FOUND if it does not exist. Requires `read` on
@@ -44,7 +44,7 @@ type QuotaServiceClient interface {
 	// A new quota first counts existing records. While `counting` is set, it enforces the count so
 	// far.
 	//
-	// Fails with INVALID_ARGUMENT if another quota has the same path, or the maximum of 64 is
+	// Fails with INVALID_ARGUMENT if another quota has the same path, or the maximum of 8192 is
 	// reached. Requires `update` on `sys/quotas/lease-count/<name>`.
 	WriteLeaseCount(ctx context.Context, in *WriteLeaseCountRequest, opts ...grpc.CallOption) (*WriteLeaseCountResponse, error)
 	// Returns a lease count quota. Fails with NOT_FOUND if it does not exist. Requires `read` on
@@ -162,7 +162,7 @@ func (c *quotaServiceClient) DeleteLeaseCount(ctx context.Context, in *DeleteLea
 type QuotaServiceServer interface {
 	// Creates or replaces a rate limit. The active node enforces it when the call returns, and other
 	// nodes as soon as they apply the change. Every client starts with a full allowance. Fails with
-	// INVALID_ARGUMENT if another rate limit has the same path, or the maximum of 256 is reached.
+	// INVALID_ARGUMENT if another rate limit has the same path, or the maximum of 8192 is reached.
 	// Requires `update` on `sys/quotas/rate-limit/<name>`.
 	WriteRateLimit(context.Context, *WriteRateLimitRequest) (*WriteRateLimitResponse, error)
 	// Returns a rate limit. Fails with NOT_FOUND if it does not exist. Requires `read` on
@@ -187,7 +187,7 @@ type QuotaServiceServer interface {
 	// A new quota first counts existing records. While `counting` is set, it enforces the count so
 	// far.
 	//
-	// Fails with INVALID_ARGUMENT if another quota has the same path, or the maximum of 64 is
+	// Fails with INVALID_ARGUMENT if another quota has the same path, or the maximum of 8192 is
 	// reached. Requires `update` on `sys/quotas/lease-count/<name>`.
 	WriteLeaseCount(context.Context, *WriteLeaseCountRequest) (*WriteLeaseCountResponse, error)
 	// Returns a lease count quota. Fails with NOT_FOUND if it does not exist. Requires `read` on
