@@ -79,7 +79,8 @@ pub(crate) fn for_error(error: &Error) -> Option<&'static str> {
         ),
         (_, Code::Unauthenticated) => Some(
             "Check your token. It is read from TENURE_TOKEN, VAULT_TOKEN, ~/.tenure-token or \
-             ~/.vault-token, in that order. A token_helper in ~/.vault replaces both files.",
+             ~/.vault-token, in that order. A token_helper in ~/.vault replaces both files. If \
+             the token belongs to a namespace, start each path with it, as in shop/kv/app.",
         ),
         _ => None,
     }

@@ -191,6 +191,8 @@ impl AuthHandler {
             LoginCredentials::Token(token) => {
                 let authenticated = client.with_token(token).map_err(error_text)?;
                 let found = authenticated.lookup_self().await.map_err(error_text)?;
+                check_namespace(&found)?;
+
                 tracing::info!("authentication successful, sending token to sinks");
                 return Ok(Login::Unwrapped(Token::from_lookup(authenticated, found)));
             }
@@ -432,6 +434,20 @@ impl Token {
         };
         Self::new(session, info.renewable)
     }
+}
+
+/// Rejects a namespace's token. The agent's watches run in the root namespace, where the token is
+/// invalid, so the agent would log in and fetch new credentials in a loop.
+fn check_namespace(info: &proto::TokenInfo) -> Result<(), String> {
+    if info.namespace_path.is_empty() {
+        return Ok(());
+    }
+
+    Err(format!(
+        "the token belongs to the namespace {0}, but the agent and `tenure run` need a token of \
+         the root namespace; use one whose policy grants the paths under {0}",
+        info.namespace_path
+    ))
 }
 
 /// Returns the message for a failed login.

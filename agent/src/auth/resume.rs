@@ -31,7 +31,10 @@ pub(super) async fn find(
             continue;
         };
         match authenticated.lookup_self().await {
-            Ok(info) if info.path.starts_with(&login_prefix) => return Some((authenticated, info)),
+            // A namespace can have a mount with the same path.
+            Ok(info) if info.namespace_path.is_empty() && info.path.starts_with(&login_prefix) => {
+                return Some((authenticated, info));
+            }
             Ok(_) | Err(_) => {}
         }
     }

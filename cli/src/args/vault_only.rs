@@ -94,7 +94,10 @@ pub(super) const COMMANDS: &[(&[&str], &str)] = &[
         &["monitor"],
         "read the log from the server's standard error",
     ),
-    (&["namespace"], namespace::UNSUPPORTED),
+    (
+        &["namespace"],
+        "use `tenure write -f sys/namespaces/NAME`, and `read`, `list`, `patch` or `delete` under `sys/namespaces`",
+    ),
     (
         &["operator diagnose", "operator validate-config"],
         "the server validates its configuration when it starts; for a running node, use `tenure status`",
@@ -314,7 +317,7 @@ pub(super) const FLAGS: &[FlagRule] = &[
         commands: &[],
         flags: &["namespace=", "ns="],
         treatment: RejectedUnlessRoot,
-        reason: namespace::UNSUPPORTED,
+        reason: "start the path with the namespace, as in `tenure read shop/kv/app`",
     },
     FlagRule {
         commands: &[],

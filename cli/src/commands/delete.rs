@@ -2,7 +2,10 @@
 
 use clap::Args;
 
-use super::common::{CommonArgs, Context};
+use super::{
+    common::{CommonArgs, Context},
+    write::may_be_under,
+};
 use crate::failure::Failure;
 
 /// Flags of `tenure delete`.
@@ -19,10 +22,19 @@ pub(crate) struct DeleteArgs {
 pub(crate) async fn run(args: DeleteArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     let path = args.path.trim_start_matches('/');
-    let deleted = client
+    let mut deleted = client
         .delete(path)
         .await
         .map_err(|error| Failure::call("deleting", &error))?;
+
+    // The server's own warnings report a missing namespace, or a deletion that is waiting.
+    if deleted.warnings.is_empty() && may_be_under(path, "sys/namespaces/") {
+        deleted.warnings.push(format!(
+            "a namespace's deletion continues in the background; it is complete when `tenure read \
+             {path}` finds nothing"
+        ));
+    }
+
     let message = format!("Success! Data deleted (if it existed) at: {path}");
     context.success(&args.common, &message, &deleted.warnings)
 }

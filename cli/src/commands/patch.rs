@@ -4,7 +4,7 @@ use clap::Args;
 use tenure_client::proto::{PatchRequest, WriteResponse};
 
 use super::{
-    common::{CommonArgs, Context, new_request_id},
+    common::{CommonArgs, Context},
     write,
 };
 use crate::{data_input, failure::Failure};
@@ -37,7 +37,7 @@ pub(crate) async fn run(args: PatchArgs, context: &mut Context<'_>) -> Result<u8
         .patch(PatchRequest {
             path: path.to_owned(),
             data: data.into_bytes(),
-            request_id: new_request_id(),
+            request_id: write::request_id_for(path),
         })
         .await
         .map_err(|error| Failure::call("patching", &error))?;

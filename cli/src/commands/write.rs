@@ -54,11 +54,27 @@ impl WriteArgs {
 
     /// Returns the MFA methods and codes to send. Only a path under `auth/` can be a login.
     pub(super) fn mfa_codes(&self, env: &Env) -> Result<Vec<(String, Secret)>, Failure> {
-        if self.path.trim_start_matches('/').starts_with("auth/") {
+        if may_be_under(&self.path, "auth/") {
             self.mfa.codes(env)
         } else {
             Ok(Vec::new())
         }
+    }
+}
+
+/// Returns whether `path` starts with `prefix`, possibly after namespaces. Only the server can tell
+/// those from a mount.
+pub(super) fn may_be_under(path: &str, prefix: &str) -> bool {
+    format!("/{path}").contains(&format!("/{prefix}"))
+}
+
+/// Returns a new request ID, or none for a built-in path, which accepts one only through its own gRPC
+/// service.
+pub(super) fn request_id_for(path: &str) -> String {
+    if may_be_under(path, "sys/") || may_be_under(path, "auth/token/") {
+        String::new()
+    } else {
+        new_request_id()
     }
 }
 
@@ -78,19 +94,11 @@ pub(crate) async fn run(mut args: WriteArgs, context: &mut Context<'_>) -> Resul
     let client = mfa::with_codes(client, &args.mfa_codes(context.env)?)?;
 
     let path = args.path.trim_start_matches('/');
-    // Built-in paths accept request IDs only through their own gRPC services.
-    let is_builtin = ["sys/", "auth/token/"]
-        .iter()
-        .any(|prefix| path.starts_with(prefix));
     let written = client
         .write(WriteRequest {
             path: path.to_owned(),
             data: data.into_bytes(),
-            request_id: if is_builtin {
-                String::new()
-            } else {
-                new_request_id()
-            },
+            request_id: request_id_for(path),
         })
         .await
         .map_err(|error| Failure::call("writing", &error));

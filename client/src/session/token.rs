@@ -92,7 +92,7 @@ impl Token {
         {
             return Err(Error::config(
                 "the server rejects the token that it just issued; check that token_bound_cidrs \
-                 includes this client's address",
+                 includes this client's address, and that the token belongs to the root namespace",
             ));
         }
 

@@ -302,6 +302,36 @@ fn no_command_ignores_a_namespace() {
 }
 
 #[test]
+fn generic_commands_manage_a_nested_namespace() {
+    let server = DevServer::start();
+    server.run("tenure write -f sys/namespaces/shop");
+    server.run("tenure write -f shop/sys/namespaces/eu");
+
+    server
+        .run(r#"echo '{"custom_metadata":{"a":"blue"}}' | tenure patch shop/sys/namespaces/eu -"#);
+    let read = server.run("tenure read shop/sys/namespaces/eu");
+    assert!(read.contains("blue"), "{read}");
+
+    let deleted = server.run("tenure delete shop/sys/namespaces/eu 2>&1");
+    assert!(deleted.contains("background"), "{deleted}");
+}
+
+#[test]
+fn run_rejects_the_token_of_a_namespace() {
+    let server = DevServer::start();
+    server.run("tenure write -f sys/namespaces/shop");
+    let token = server.run("tenure write -field=token shop/auth/token/create policies=default");
+
+    let output = server.shell(&format!(
+        "TENURE_TOKEN={token} tenure run -env=K=shop/kv/a#k -- true"
+    ));
+
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success());
+    assert!(error.contains("belongs to the namespace shop/"), "{error}");
+}
+
+#[test]
 fn a_field_cannot_discard_the_keys_of_a_rekey() {
     let server = DevServer::start();
     let script = r#"

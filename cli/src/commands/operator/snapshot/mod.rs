@@ -197,8 +197,8 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
         "The snapshot is restored. Expiration is held: expired leases and tokens are not \
          cleaned up until you run `tenure operator expiration resume`. Do not run it while \
          another cluster still uses the snapshot's databases and cloud accounts, because it \
-         deletes users and rotates passwords there. Revoking leases and disabling mounts \
-         deletes such users even while expiration is held.",
+         deletes users and rotates passwords there. Revoking leases, disabling mounts or \
+         deleting namespaces deletes such users even while expiration is held.",
     );
     if args.recover {
         context.console.error(
