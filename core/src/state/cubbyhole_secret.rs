@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::{
     barrier::{Barrier, NameHash, TokenHash},
-    types::{NamespaceId, Path, Secret},
+    types::{Path, Secret},
 };
 
 /// The table of cubbyhole secrets.
@@ -55,17 +55,6 @@ impl CubbyholeSecretKey {
             token,
             name: path.split('/').fold(root_hash, child_hash),
         }
-    }
-
-    /// Returns the key of a path in the cubbyhole that a token has in a descendant of its namespace.
-    pub fn in_descendant(
-        barrier: &Barrier,
-        token: TokenHash,
-        namespace: NamespaceId,
-        path: &str,
-    ) -> Self {
-        // No path contains a control character.
-        Self::new(barrier, token, &format!("\0{namespace}/{path}"))
     }
 }
 

@@ -8,11 +8,12 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    Context, Permit, RelatedEntities, RevokeEntity, TokenError, TokenInfo,
+    CallerToken, Context, Permit, RelatedEntities, RevokeEntity, TokenError, TokenInfo,
     entry::find_by_hash,
     hash_scan::Stopwatch,
     orphans,
     scan::{ScanCursor, valid_entries},
+    target::{check_descendant, is_listable},
 };
 use crate::{
     cluster_version::{self, ClusterVersion},
@@ -41,6 +42,10 @@ const ALWAYS_REMAINING: [&str; 2] = [
 const REMAINING_IN_DESCENDANTS: &str = "entities of the same name or alias in descendant namespaces are \
     separate, and keep their tokens: revoke each in its own namespace";
 
+/// What remains if a tenant revokes an unknown ID.
+const REMAINING_ELSEWHERE: &str = "only this namespace and its descendants were searched; if the ID is \
+    that of an entity in another namespace, none of its tokens are revoked";
+
 /// What the records of earlier releases do not show.
 const REMAINING_AFTER_UPGRADE: [&str; 3] = [
     "an entity that lost one of this entity's logins before cluster version 8 cannot be known, and \
@@ -52,6 +57,7 @@ const REMAINING_AFTER_UPGRADE: [&str; 3] = [
 /// The revocation of one entity's tokens, with what outlives it.
 pub struct EntityRevocation<'a> {
     context: Context<'a>,
+    caller: CallerToken,
     /// The entity's namespace, or the request's if it does not exist.
     home: Namespace,
     /// The entity's ID, followed by the IDs that were merged into it, and by `related.revoked`.
@@ -102,18 +108,17 @@ impl<'a> EntityRevocation<'a> {
             ..context
         };
 
-        let home = find_home(untracked, entity)?;
-        untracked.in_namespace(&home, |untracked| {
-            Self::describe(context, untracked, entity)
-        })
+        let home = find_home(untracked, &permit.caller, entity)?;
+        untracked.in_namespace(&home, |untracked| Self::describe(permit, untracked, entity))
     }
 
     /// Reads the entity through `untracked`, which is in its namespace.
     fn describe(
-        context: Context<'a>,
+        permit: &Permit<'a, RevokeEntity>,
         untracked: Context<'_>,
         entity: &str,
     ) -> Result<Self, TokenError> {
+        let context = permit.context;
         let home = untracked.namespace();
         let methods = auth_methods(untracked)?;
         let mut namesakes = with_alias(untracked, &methods, entity)?;
@@ -140,9 +145,14 @@ impl<'a> EntityRevocation<'a> {
             revocations: &revocations,
             ..untracked
         };
-        let (orphans, has_more_orphans) = orphans::created_by(revoked, &ids)?;
+        let (all_orphans, has_more_orphans) = orphans::created_by(revoked, &ids)?;
+        let (orphans, omission) = listable_orphans(permit, all_orphans)?;
 
         let mut remaining = describe_logins(record.as_deref(), &methods);
+        if record.is_none() && !home.is_root() {
+            remaining.push(REMAINING_ELSEWHERE.to_owned());
+        }
+        remaining.extend(omission);
         remaining.extend(related.descriptions());
         namesakes.retain(|id, _| !ids.contains(id) && !related.remaining.contains_key(id));
         remaining.extend(namesakes.values().map(|other| {
@@ -159,6 +169,7 @@ impl<'a> EntityRevocation<'a> {
 
         Ok(Self {
             context,
+            caller: permit.caller.clone(),
             home: home.clone(),
             ids,
             related,
@@ -208,7 +219,9 @@ impl<'a> EntityRevocation<'a> {
         let (entries, next) = valid_entries(untracked, after, stopwatch)?;
         let mut tokens = Vec::new();
         for entry in entries {
-            if find_by_hash(revoked, &entry.hash)?.is_none() {
+            if find_by_hash(revoked, &entry.hash)?.is_none()
+                && is_listable(untracked, &self.caller, &RevokeEntity, entry.namespace())?
+            {
                 tokens.push(TokenInfo::seen_from(untracked, &entry, None));
             }
         }
@@ -219,7 +232,11 @@ impl<'a> EntityRevocation<'a> {
 
 /// Returns the descendant namespace that has the entity with the ID `text`, or else the context's.
 /// Rejects the ID of an alias or a group in any of them.
-fn find_home(context: Context<'_>, text: &str) -> Result<Namespace, TokenError> {
+fn find_home(
+    context: Context<'_>,
+    caller: &CallerToken,
+    text: &str,
+) -> Result<Namespace, TokenError> {
     let id = EntityId::parse(text);
     if id.is_none()
         || find(
@@ -234,18 +251,48 @@ fn find_home(context: Context<'_>, text: &str) -> Result<Namespace, TokenError> 
 
     reject_other_id(context, text)?;
 
-    for descendant in namespace::descendants(context.view)? {
-        let found = context.in_namespace(&descendant, |context| {
-            identity::resolve_token_entity(context, id)
-        })?;
+    let descendants = namespace::descendants(context.view)?;
+    for home in &descendants {
+        let found = context.in_namespace(home, |home| identity::resolve_token_entity(home, id))?;
         if found.is_some() {
-            return Ok(descendant);
+            check_descendant(context, caller, &RevokeEntity, home)?;
+            return Ok(home.clone());
         }
+    }
 
-        context.in_namespace(&descendant, |context| reject_other_id(context, text))?;
+    // The tombstone of an unknown ID applies to every descendant.
+    for home in &descendants {
+        check_descendant(context, caller, &RevokeEntity, home)?;
+        context.in_namespace(home, |home| reject_other_id(home, text))?;
     }
 
     Ok(context.namespace().clone())
+}
+
+/// Returns the orphans that the caller may see, and a note if there are others.
+fn listable_orphans(
+    permit: &Permit<'_, RevokeEntity>,
+    orphans: Vec<TokenInfo>,
+) -> Result<(Vec<TokenInfo>, Option<String>), TokenError> {
+    let mut listed = Vec::new();
+    let mut omission = None;
+
+    for orphan in orphans {
+        if is_listable(
+            permit.context,
+            &permit.caller,
+            &RevokeEntity,
+            &orphan.namespace,
+        )? {
+            listed.push(orphan);
+        } else {
+            omission = Some(
+                "orphan tokens remain in namespaces that your policies deny, and are not listed",
+            );
+        }
+    }
+
+    Ok((listed, omission.map(str::to_owned)))
 }
 
 /// Describes how the revocation of an entity in `home` relates to other namespaces.

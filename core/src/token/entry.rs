@@ -305,6 +305,23 @@ pub fn namespace_of(context: Context<'_>, id: &TokenId) -> Result<Option<Namespa
     Ok(find(context, id)?.map(|entry| entry.namespace().clone()))
 }
 
+/// Like [`namespace_of`], but returns `None` for a token of the context's own namespace. A stored one
+/// then needs no validation.
+pub fn other_namespace_of(
+    context: Context<'_>,
+    id: &TokenId,
+) -> Result<Option<Namespace>, TokenError> {
+    if !id.is_batch() {
+        let hash = context.view.barrier().token_hash(id);
+        let stored = context.cache.tokens.token(context.view, &hash)?;
+        if stored.is_none_or(|(token, _)| token.record.namespace == *context.namespace()) {
+            return Ok(None);
+        }
+    }
+
+    Ok(namespace_of(context, id)?.filter(|own| own != context.namespace()))
+}
+
 /// Returns the token's topmost non-root ancestor in its own namespace, or the token itself. Per-client
 /// limits are counted against it, so that a client gains no capacity by creating child tokens, and
 /// tenants share none through the operator who created their tokens.

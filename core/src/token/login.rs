@@ -278,8 +278,7 @@ fn ttl_bounds(context: Context<'_>, mount: &MountRecord, max: Option<Ttl>) -> Tt
 /// Returns the login that issued the token to be renewed, if any. Its auth method must be consulted
 /// before the renewal.
 pub fn login_to_renew(permit: &Permit<'_, Renew>) -> Result<Option<LoginRecord>, TokenError> {
-    let (entry, _) =
-        resolve(permit.context, &permit.caller, &permit.action.0)?.ok_or(TokenError::NotFound)?;
+    let (entry, _) = resolve(permit, &permit.action.0)?.ok_or(TokenError::NotFound)?;
     Ok(entry.record.login.clone())
 }
 

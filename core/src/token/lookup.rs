@@ -130,8 +130,7 @@ pub fn lookup(permit: &Permit<'_, Lookup>) -> Result<TokenInfo, TokenError> {
     if let TokenTarget::Caller = permit.action.0 {
         return Ok(TokenInfo::for_caller(&permit.caller, context.now));
     }
-    let (entry, id) =
-        resolve(context, &permit.caller, &permit.action.0)?.ok_or(TokenError::NotFound)?;
+    let (entry, id) = resolve(permit, &permit.action.0)?.ok_or(TokenError::NotFound)?;
     if permit.caller.last_use && entry.hash == permit.caller.entry.hash {
         let info = TokenInfo::for_caller(&permit.caller, context.now);
         return Ok(TokenInfo { id, ..info });

@@ -62,7 +62,9 @@ pub use create::{CreateRequest, CreatedToken, create, create_root};
 pub use denial::Denial;
 pub use entity_cleanup::{EntityCursor, clean_up_entities, delete_old_entity_tombstones};
 pub use entity_revocation::{EntityPreview, EntityRevocation};
-pub use entry::{CallerToken, TokenEntry, TokenType, identify, namespace_of, top_ancestor};
+pub use entry::{
+    CallerToken, TokenEntry, TokenType, identify, namespace_of, other_namespace_of, top_ancestor,
+};
 pub(crate) use entry::{TokenHandle, find, find_by_hash};
 pub use error::{ErrorKind, MissingPrivilege, TokenError, TokenPrecondition};
 pub use expire::{ExpiredCounts, due, expire, trim_time_index};

@@ -39,21 +39,23 @@ pub(crate) fn revoke_path(
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
     let view = context.view;
+    let namespace = context.namespace();
     let barrier = context.view.barrier();
     txn.mark_urgent(Urgency::Revocation);
     // This tombstone supersedes those on paths under it. Delete them only if any exist, because a
-    // range deletion slows every later read.
+    // range deletion slows every later read. Those under a whole namespace are kept, because the
+    // tombstone of a deleted child must still delete the child's revision row.
     let (_, end) = range_of::<TokenPathTombstones>(path.as_bytes());
     let longer_paths = (successor(&key_of::<TokenPathTombstones>(path)), end);
-    if !view
-        .scan::<TokenPathTombstones>(longer_paths.clone(), 1)?
-        .is_empty()
+    if *path != namespace.chain()
+        && !view
+            .scan::<TokenPathTombstones>(longer_paths.clone(), 1)?
+            .is_empty()
     {
         txn.delete_range(longer_paths);
     }
 
     // A tenant's revocation must not cause lookups for the tokens of other namespaces.
-    let namespace = context.namespace();
     let owner = if path.starts_with(&namespace.chain()) {
         namespace.id()
     } else {
@@ -67,7 +69,7 @@ pub(crate) fn revoke_path(
     Ok(())
 }
 
-/// Deletes a tombstone that no token needs any more. The last one of a deleted namespace takes the
+/// Deletes a tombstone that no token needs any more. That of a deleted namespace takes the
 /// namespace's revision row with it.
 pub(super) fn delete_tombstone(
     context: Context<'_>,
@@ -85,10 +87,6 @@ pub(super) fn delete_tombstone(
 
     if let Some(key) = revision_key
         && view.mod_revision::<TokenPathTombstones>(&key)?.is_some()
-        && view
-            .scan::<TokenPathTombstones>(range_of::<TokenPathTombstones>(path.as_bytes()), 2)?
-            .len()
-            == 1
     {
         txn.delete::<TokenPathTombstones>(&key);
     }

@@ -36,7 +36,7 @@ pub fn renew(
 ) -> Result<Plan<RenewedToken>, TokenError> {
     let context = permit.context;
     let Renew(target, increment) = &permit.action;
-    let (mut entry, id) = resolve(context, &permit.caller, target)?.ok_or(TokenError::NotFound)?;
+    let (mut entry, id) = resolve(permit, target)?.ok_or(TokenError::NotFound)?;
     if permit.caller.last_use && entry.hash == permit.caller.entry.hash {
         return Err(TokenPrecondition::LastUse.into());
     }

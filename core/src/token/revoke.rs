@@ -7,7 +7,7 @@ use super::{
     cleanup_queue::queue_cubbyhole_cleanup,
     denial::GENERATE_ROOT_HINT,
     entry::find_by_hash,
-    target::{is_out_of_reach, resolve, stored_row},
+    target::{check_descendant, is_out_of_reach, resolve, stored_row},
     token_lease::key_of_token_lease,
 };
 use crate::{
@@ -48,7 +48,7 @@ pub fn revoke(
     let mut txn = Txn::default();
     let mut warnings = Vec::new();
 
-    let found = match resolve(context, &permit.caller, target)? {
+    let found = match resolve(permit, target)? {
         // A caller on its last use is already being revoked.
         Some((entry, _)) if permit.caller.last_use && entry.hash == permit.caller.entry.hash => {
             true
@@ -68,7 +68,7 @@ pub fn revoke(
         None if is_out_of_reach(context, target)? => {
             return Err(MissingPrivilege::OtherNamespace.into());
         }
-        None => revoke_if_expiration_paused(context, &mut txn, target, random)?,
+        None => revoke_if_expiration_paused(permit, &mut txn, target, random)?,
     };
 
     if !found && matches!(target, TokenTarget::Accessor(_)) {
@@ -85,11 +85,12 @@ pub fn revoke(
 /// restore, because nothing else would revoke the credentials in the token's tree. Returns `false`
 /// if expiration is not paused or the token does not exist.
 fn revoke_if_expiration_paused(
-    context: Context<'_>,
+    permit: &Permit<'_, Revoke>,
     txn: &mut Txn,
     target: &TokenTarget,
     random: &mut dyn Random,
 ) -> Result<bool, TokenError> {
+    let context = permit.context;
     let view = context.view;
     if view.peek_row::<ExpirationHolds>(&())?.is_none() {
         return Ok(false);
@@ -98,6 +99,13 @@ fn revoke_if_expiration_paused(
     let Some(row) = stored_row(context, target)? else {
         return Ok(false);
     };
+
+    check_descendant(
+        context,
+        &permit.caller,
+        &permit.action,
+        &row.value.namespace,
+    )?;
 
     view.depend_on::<Tombstones>(&row.key);
     expire_tree(context, txn, row, random)?;
@@ -178,8 +186,7 @@ pub fn revoke_orphan(
     random: &mut dyn Random,
 ) -> Result<Plan<RevokeOutcome>, TokenError> {
     let context = permit.context;
-    let (entry, _) =
-        resolve(context, &permit.caller, &permit.action.0)?.ok_or(TokenError::NotFound)?;
+    let (entry, _) = resolve(permit, &permit.action.0)?.ok_or(TokenError::NotFound)?;
     if entry.is_batch() {
         return Err(TokenPrecondition::BatchRevocation.into());
     }

@@ -1,13 +1,15 @@
 //! Finds the token that a request names. An ID or an accessor reaches only the request's namespace
-//! and its descendants.
+//! and its descendants, except for those in which the caller's policies deny the action.
 
 use super::{
-    CallerToken, Context, Permit, TokenEntry, TokenError, TokenTarget,
+    Action, CallerToken, Context, Permit, RequiredAccess, TokenEntry, TokenError, TokenTarget,
+    authorize,
     entry::{find, find_by_hash},
 };
 use crate::{
     barrier::TokenHash,
     namespace,
+    policy::DenyReason,
     state::{Accessors, ReadError, Row, Tokens},
     types::{Accessor, Namespace, TokenId},
 };
@@ -16,20 +18,22 @@ use crate::{
 ///
 /// # Errors
 /// Fails if there is no such token or the state cannot be read.
-pub(crate) fn lookup_target<A>(
+pub(crate) fn lookup_target<A: Action>(
     permit: &Permit<'_, A>,
     target: &TokenTarget,
 ) -> Result<TokenEntry, TokenError> {
-    let found = resolve(permit.context, &permit.caller, target)?;
+    let found = resolve(permit, target)?;
     Ok(found.ok_or(TokenError::NotFound)?.0)
 }
 
 /// Returns the valid token that a request targets, and its ID if the caller knows it.
-pub(super) fn resolve(
-    context: Context<'_>,
-    caller: &CallerToken,
+pub(super) fn resolve<A: Action>(
+    permit: &Permit<'_, A>,
     target: &TokenTarget,
 ) -> Result<Option<(TokenEntry, Option<TokenId>)>, TokenError> {
+    let context = permit.context;
+    let caller = &permit.caller;
+
     let (found, id) = match target {
         TokenTarget::Caller => {
             let found = current_entry(context, caller, &caller.entry.hash)?;
@@ -51,9 +55,62 @@ pub(super) fn resolve(
         },
     };
 
-    Ok(found
-        .filter(|entry| context.namespace().contains(entry.namespace()))
-        .map(|entry| (entry, id.cloned())))
+    let Some(entry) = found.filter(|entry| context.namespace().contains(entry.namespace())) else {
+        return Ok(None);
+    };
+
+    check_descendant(context, caller, &permit.action, entry.namespace())?;
+    Ok(Some((entry, id.cloned())))
+}
+
+/// An authorized action that is checked again in another namespace.
+struct SameAction<'a, A>(&'a A);
+
+impl<A: Action> Action for SameAction<'_, A> {
+    fn required_access(&self) -> RequiredAccess<'_> {
+        self.0.required_access()
+    }
+}
+
+/// Checks that an action which is authorized in the context's namespace also reaches `home`. If the
+/// caller has a rule for the action there, that rule decides.
+pub(super) fn check_descendant(
+    context: Context<'_>,
+    caller: &CallerToken,
+    action: &impl Action,
+    home: &Namespace,
+) -> Result<(), TokenError> {
+    if home == context.namespace() {
+        return Ok(());
+    }
+
+    match context.in_namespace(home, |home| {
+        authorize(home, caller, SameAction(action)).map(drop)
+    }) {
+        Err(TokenError::NotGranted(denial))
+            if matches!(denial.reason, DenyReason::NoRule | DenyReason::Operation) =>
+        {
+            Ok(())
+        }
+        result => result,
+    }
+}
+
+/// Returns whether a listing may include the tokens of `home`.
+pub(super) fn is_listable(
+    context: Context<'_>,
+    caller: &CallerToken,
+    action: &impl Action,
+    home: &Namespace,
+) -> Result<bool, TokenError> {
+    if !context.namespace().contains(home) {
+        return Ok(false);
+    }
+
+    match check_descendant(context, caller, action, home) {
+        Err(TokenError::NotGranted(_)) => Ok(false),
+        result => result.map(|()| true),
+    }
 }
 
 /// Returns the row of the token with the target's ID or accessor, even if that token is not valid.

@@ -2,8 +2,9 @@
 //! not stored, so they are not included. Read-only.
 
 use super::{
-    Context, ListTokens, Permit, TokenError, TokenFilter, TokenInfo, TokenTarget,
-    entry::find_by_hash, target::lookup_target,
+    ListTokens, Permit, TokenError, TokenFilter, TokenInfo, TokenTarget,
+    entry::find_by_hash,
+    target::{is_listable, lookup_target},
 };
 use crate::{
     barrier::TokenHash,
@@ -103,7 +104,7 @@ pub fn tree(
             ));
         }
         Some(after) => {
-            let skip_descendants = token_at(context, &after)?.is_none();
+            let skip_descendants = token_at(permit, &after)?.is_none();
             after.next(context.view, skip_descendants)?
         }
     };
@@ -112,7 +113,7 @@ pub fn tree(
     let mut scanned = 0;
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
     while let Some(current) = position {
-        let token = token_at(context, &current)?;
+        let token = token_at(permit, &current)?;
         let skip_descendants = token.is_none();
         tokens.extend(token.filter(|token| filter.matches(token)));
         scanned += 1;
@@ -130,7 +131,7 @@ pub fn tree(
 /// Returns the token at a position if it is valid and still a child of the token above it.
 /// Otherwise its descendants are not part of the tree either.
 fn token_at(
-    context: Context<'_>,
+    permit: &Permit<'_, ListTokens>,
     position: &TreePosition,
 ) -> Result<Option<TokenInfo>, TokenError> {
     let (parent, hash) = match position.0.as_slice() {
@@ -139,9 +140,13 @@ fn token_at(
         [] => return Ok(None),
     };
 
-    // The position can come from a client.
-    let entry = find_by_hash(context, hash)?
-        .filter(|entry| context.namespace().contains(entry.namespace()));
-    let entry = entry.filter(|entry| parent.is_none() || entry.ancestors.last() == parent);
-    Ok(entry.map(|entry| TokenInfo::seen_from(context, &entry, None)))
+    let context = permit.context;
+    let Some(entry) = find_by_hash(context, hash)? else {
+        return Ok(None);
+    };
+
+    // The position can come from a client, so the token can be of any namespace.
+    let is_listed = (parent.is_none() || entry.ancestors.last() == parent)
+        && is_listable(context, &permit.caller, &ListTokens, entry.namespace())?;
+    Ok(is_listed.then(|| TokenInfo::seen_from(context, &entry, None)))
 }

@@ -70,6 +70,20 @@ pub struct WrappingInfo {
     pub ttl: Ttl,
 }
 
+impl WrappingInfo {
+    /// Returns the creation path relative to the namespace at `viewer`, such as `shop/`. A token of
+    /// another namespace thus cannot pass for one that was created at the viewer's path of that name.
+    pub fn creation_path_from(&self, viewer: &str) -> String {
+        let home = self.namespace.path();
+        let path = &self.creation_path;
+
+        match home.strip_prefix(viewer) {
+            Some(below) => format!("{below}{path}"),
+            None => format!("{}{home}{path}", "../".repeat(viewer.matches('/').count())),
+        }
+    }
+}
+
 /// A new wrapping token.
 #[derive(Clone, Debug)]
 pub struct WrappingToken {

@@ -110,7 +110,7 @@ pub(super) fn token_namespace(
     token: Option<&TokenId>,
 ) -> Result<Option<Namespace>, Error> {
     match token {
-        Some(id) => Ok(token::namespace_of(context, id)?),
+        Some(id) => Ok(token::other_namespace_of(context, id)?),
         None => Ok(None),
     }
 }

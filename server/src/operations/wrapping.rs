@@ -103,26 +103,38 @@ fn parse_wrapping_token(token: &str) -> Result<TokenId, Error> {
     TokenId::parse(token).map_err(|_| wrapping::INVALID.into())
 }
 
-fn unwrap(context: Context<'_>, token: &TokenId) -> Result<Planned<v1::UnwrapResponse>, Error> {
+fn unwrap(
+    context: Context<'_>,
+    _requested: &str,
+    token: &TokenId,
+) -> Result<Planned<v1::UnwrapResponse>, Error> {
     let plan = wrapping::unwrap(context, token, &mut SystemRandom)?;
     let response = from_cubbyhole(&plan.response)?.to_vec();
     Ok(Planned::new(plan.txn, v1::UnwrapResponse { response }))
 }
 
-fn rewrap(context: Context<'_>, token: &TokenId) -> Result<Planned<v1::RewrapResponse>, Error> {
+fn rewrap(
+    context: Context<'_>,
+    requested: &str,
+    token: &TokenId,
+) -> Result<Planned<v1::RewrapResponse>, Error> {
     let plan = wrapping::rewrap(context, token, &mut SystemRandom)?;
-    let wrap_info = Some(wrap_info(plan.response));
+    let wrap_info = Some(v1::WrapInfo {
+        creation_path: plan.response.info.creation_path_from(requested),
+        ..wrap_info(plan.response)
+    });
     Ok(Planned::new(plan.txn, v1::RewrapResponse { wrap_info }))
 }
 
 fn lookup(
     context: Context<'_>,
+    requested: &str,
     token: &TokenId,
 ) -> Result<Planned<v1::LookupWrappingResponse>, Error> {
     let info = wrapping::lookup(context, token)?;
     Ok(Planned::read_only(v1::LookupWrappingResponse {
         namespace_path: info.namespace.path().to_owned(),
-        creation_path: info.creation_path,
+        creation_path: info.creation_path_from(requested),
         creation_time: Some(timestamp(info.creation_time)),
         creation_ttl: Some(duration(info.ttl)),
     }))
@@ -151,9 +163,10 @@ macro_rules! wrapping_calls {
             fn plan(
                 &self,
                 permit: &Permit<'_, WrappingAction>,
-                _scope: &Scope<'_>,
+                scope: &Scope<'_>,
             ) -> Result<Planned<Self::Answer>, Error> {
-                $plan(permit.context(), &parse_wrapping_token(&self.token)?)
+                let token = parse_wrapping_token(&self.token)?;
+                $plan(permit.context(), scope.requested.path(), &token)
             }
 
             fn plan_unauthenticated(
@@ -161,7 +174,7 @@ macro_rules! wrapping_calls {
                 scope: &UnauthenticatedScope<'_>,
             ) -> Option<UnauthenticatedPlan<Self::Answer>> {
                 let token = auth_token_if_targeted(&self.token, scope)?;
-                Some($plan(scope.context, token).into())
+                Some($plan(scope.context, scope.requested_path, token).into())
             }
         }
     )*};
@@ -196,8 +209,9 @@ impl Call for v1::LookupWrappingRequest {
         scope: &UnauthenticatedScope<'_>,
     ) -> Option<UnauthenticatedPlan<Self::Answer>> {
         let result = match self.token.as_str() {
-            "" => lookup(scope.context, scope.token?),
-            token => parse_wrapping_token(token).and_then(|token| lookup(scope.context, &token)),
+            "" => lookup(scope.context, scope.requested_path, scope.token?),
+            token => parse_wrapping_token(token)
+                .and_then(|token| lookup(scope.context, scope.requested_path, &token)),
         };
         Some(result.into())
     }

@@ -296,6 +296,8 @@ pub struct Scope<'a> {
 pub struct UnauthenticatedScope<'a> {
     /// The state, revocations, TTL limits and cluster time.
     pub context: token::Context<'a>,
+    /// The path of the namespace that the request names, such as `shop/`. The call may select another.
+    pub requested_path: &'a str,
     /// The token that the client presented, if any. It has not been validated.
     pub token: Option<&'a TokenId>,
     /// The values of the `X-Vault-MFA` headers.

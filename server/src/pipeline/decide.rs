@@ -232,6 +232,7 @@ impl Pipeline {
     ) -> Option<UnauthenticatedPlan<CallResponse>> {
         let planned = call.plan_unauthenticated(&UnauthenticatedScope {
             context: token_context,
+            requested_path: context.requested_namespace.path(),
             token: context.token().ok(),
             mfa_headers: &context.mfa_headers,
             external_results,

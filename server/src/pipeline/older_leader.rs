@@ -83,6 +83,7 @@ impl Pipeline {
         let external_results = self.external_work.new_results();
         let unauthenticated = UnauthenticatedScope {
             context: token_context,
+            requested_path: context.requested_namespace.path(),
             token: context.token().ok(),
             mfa_headers: &context.mfa_headers,
             external_results: &external_results,

@@ -52,13 +52,17 @@ fn a_wrapping_token_keeps_its_namespace_wherever_it_is_presented() {
         let wrapped =
             http.send("POST", "/v1/shop/sys/wrapping/wrap", &headers, r#"{"a": "b"}"#).await?;
         let target = json!({"token": wrapped.text("/wrap_info/token")?});
-        let token =
-            lab.http.write("sys/wrapping/rewrap", target).await?.text("/wrap_info/token")?;
+        let rewrapped = lab.http.write("sys/wrapping/rewrap", target).await?;
+        assert_eq!(rewrapped.text("/wrap_info/creation_path")?, "../shop/sys/wrapping/wrap");
+        let token = rewrapped.text("/wrap_info/token")?;
 
-        let found =
-            http.with_token("").write("sys/wrapping/lookup", json!({"token": token})).await?;
-        assert_eq!(found.text("/data/namespace_path")?, "shop/");
-        assert_eq!(found.text("/data/creation_path")?, "sys/wrapping/wrap");
+        for (header, path) in [("shop", "sys/wrapping/wrap"), ("", "shop/sys/wrapping/wrap")] {
+            http.with_token("").in_namespace(header);
+            let found = http.write("sys/wrapping/lookup", json!({"token": token})).await?;
+
+            assert_eq!(found.text("/data/namespace_path")?, "shop/");
+            assert_eq!(found.text("/data/creation_path")?, path);
+        }
 
         let unwrapped = http.with_token(&token).write("sys/wrapping/unwrap", json!({})).await?;
         assert_eq!(unwrapped.text("/data/a")?, "b");
@@ -69,22 +73,15 @@ fn a_wrapping_token_keeps_its_namespace_wherever_it_is_presented() {
 }
 
 #[test]
-fn a_token_has_a_separate_cubbyhole_in_each_namespace() {
+fn a_token_has_one_private_cubbyhole_in_all_namespaces() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let mut shop = Tenant::create(&cluster, "shop").await?;
         let mut root = root_in(&cluster, "").await?;
 
-        for path in ["cubbyhole/a", "cubbyhole/b", "shop/cubbyhole/a"] {
-            root.write(path, json!({"at": path})).await?;
-        }
+        root.write("shop/cubbyhole/a", json!({"a": "b"})).await?;
 
-        for path in ["cubbyhole/a", "shop/cubbyhole/a"] {
-            assert_eq!(root.read(path).await?.text("/data/at")?, path);
-        }
-
-        let listed = root.request("LIST", "shop/cubbyhole/", "").await?;
-        assert_eq!(listed.json().pointer("/data/keys"), Some(&json!(["a"])));
+        assert_eq!(root.read("cubbyhole/a").await?.text("/data/a")?, "b");
         shop.http.request("GET", "cubbyhole/a", "").await?.must_be(404)?;
 
         Ok(())

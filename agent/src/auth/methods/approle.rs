@@ -152,13 +152,7 @@ async fn unwrap_secret_id(client: &Client, token: &Secret, path: &str) -> Result
         .lookup_wrapped(token.clone())
         .await
         .map_err(|error| describe("look up", error))?;
-
-    // Any namespace can have the same local path.
-    let creation_path = [
-        found.namespace_path.as_str(),
-        found.creation_path.trim_matches('/'),
-    ]
-    .concat();
+    let creation_path = found.creation_path.trim_matches('/');
     if creation_path != path {
         return Err(format!(
             "the wrapped secret ID was created at {creation_path:?}, not at {path:?}, and was not \

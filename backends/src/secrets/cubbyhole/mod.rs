@@ -2,15 +2,13 @@
 //! root, and they are deleted with the token. Each secret has its own row, and a summary row counts
 //! them.
 //!
-//! A token has separate secrets in each namespace that it can use. They share the summary row.
-//!
 //! Older versions stored all secrets in the summary row. Such secrets are read from there, and are
 //! moved to their own rows by the next write.
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use tenure_core::{
     request_error::RequestError,
@@ -149,20 +147,13 @@ fn load_summary(scope: &Scope<'_>) -> Result<Option<Row<Cubbyholes>>, RequestErr
     Ok(row.filter(|row| row.create_revision >= entry.created_revision()))
 }
 
-/// Returns whether the request is in the token's own namespace, which has any secrets of the summary row.
-fn is_local(scope: &Scope<'_>) -> Result<bool, RequestError> {
-    Ok(token_entry(scope)?.namespace() == scope.context.namespace())
-}
-
 fn secret_key(scope: &Scope<'_>, path: &str) -> Result<CubbyholeSecretKey, RequestError> {
     let barrier = scope.context.view.barrier();
-    let token = *token_entry(scope)?.hash();
-
-    Ok(if is_local(scope)? {
-        CubbyholeSecretKey::new(barrier, token, path)
-    } else {
-        CubbyholeSecretKey::in_descendant(barrier, token, scope.context.namespace().id(), path)
-    })
+    Ok(CubbyholeSecretKey::new(
+        barrier,
+        *token_entry(scope)?.hash(),
+        path,
+    ))
 }
 
 /// Returns a secret's own row, if it has one.
@@ -182,10 +173,6 @@ fn find(scope: &Scope<'_>, path: &str) -> Result<Option<Secret<Vec<u8>>>, Reques
     if let Some(row) = secret_row(scope, path)? {
         return Ok(Some(row.value.data));
     }
-    if !is_local(scope)? {
-        return Ok(None);
-    }
-
     Ok(load_summary(scope)?.and_then(|mut row| row.value.secrets.remove(path)))
 }
 
@@ -210,11 +197,7 @@ fn write_or_delete(
         None => CubbyholeRecord::default(),
     };
 
-    let mut legacy_secrets = if is_local(request)? {
-        std::mem::take(&mut summary.secrets)
-    } else {
-        BTreeMap::new()
-    };
+    let mut legacy_secrets = std::mem::take(&mut summary.secrets);
     if legacy_secrets.remove(&path).is_none()
         && let Some(previous) = secret_row(request, &path)?
     {
@@ -237,9 +220,7 @@ fn write_or_delete(
     }
 
     match stored {
-        _ if summary.rows == 0 && summary.secrets.is_empty() => {
-            request.txn.delete::<Cubbyholes>(hash)
-        }
+        _ if summary.rows == 0 => request.txn.delete::<Cubbyholes>(hash),
         None => request
             .txn
             .insert::<Cubbyholes>(barrier, hash, &summary, request.random)?,
@@ -281,9 +262,7 @@ fn all_paths(scope: &Scope<'_>) -> Result<BTreeSet<String>, RequestError> {
     let view = scope.context.view;
     let entry = token_entry(scope)?;
     let mut paths = BTreeSet::new();
-    if is_local(scope)?
-        && let Some(row) = load_summary(scope)?
-    {
+    if let Some(row) = load_summary(scope)? {
         paths.extend(row.value.secrets.into_keys());
     }
 
@@ -296,14 +275,13 @@ fn all_paths(scope: &Scope<'_>) -> Result<BTreeSet<String>, RequestError> {
         };
         start = successor(&key_of::<CubbyholeSecrets>(&last.key));
 
-        for row in rows {
-            // Only its key shows which namespace a secret is in.
-            if row.create_revision >= entry.created_revision()
-                && row.key == secret_key(scope, &row.value.path)?
-            {
-                paths.insert(row.value.path);
-            }
-        }
+        let belongs_to_token =
+            |row: &Row<CubbyholeSecrets>| row.create_revision >= entry.created_revision();
+        paths.extend(
+            rows.into_iter()
+                .filter(belongs_to_token)
+                .map(|row| row.value.path),
+        );
     }
 }
 

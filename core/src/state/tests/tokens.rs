@@ -157,15 +157,3 @@ fn revocation_keys_of_namespaces_are_stable() {
         None
     );
 }
-
-#[test]
-fn the_cubbyhole_key_in_a_descendant_is_stable() {
-    let barrier = Barrier::new(&Keyring::generate(UnixMillis::new(0), &mut Sevens)).unwrap();
-    let token = TokenHash::from_slice(&[3; 32]).unwrap();
-    let tenant = NamespaceId::from_slice(&[7; 16]).unwrap();
-
-    assert_eq!(
-        CubbyholeSecretKey::in_descendant(&barrier, token, tenant, "a"),
-        CubbyholeSecretKey::new(&barrier, token, "\x0007070707070707070707070707070707/a")
-    );
-}

@@ -106,6 +106,14 @@ fn a_token_is_usable_only_at_or_below_its_namespace() {
                 .unwrap();
             assert!(entry.identity().is_some());
 
+            let selected = cluster
+                .read(|context| other_namespace_of(context, &token))
+                .unwrap();
+            assert_eq!(
+                selected.as_ref().unwrap_or(&tenant.namespace),
+                &shop.namespace
+            );
+
             let handled = cluster
                 .read(|context| TokenHandle::new(&entry).entry(context))
                 .unwrap();

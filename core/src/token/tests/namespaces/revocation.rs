@@ -24,13 +24,11 @@ fn a_tenant_cannot_list_or_revoke_the_tokens_of_a_foreign_entity() {
                 .preview_entity(&shop.admin, &entity),
             0
         );
-        assert!(
-            cluster
-                .revoke_entity(&shop.admin, &entity)
-                .unwrap()
-                .0
-                .is_empty()
-        );
+
+        let (orphans, notes) = cluster.revoke_entity(&shop.admin, &entity).unwrap();
+        assert!(orphans.is_empty());
+        assert!(notes.contains("none of its tokens are revoked"));
+
         root.enter(&mut cluster).run_all_cleanup();
 
         assert!(owner.enter(&mut cluster).is_valid(&ann.id));
@@ -182,4 +180,29 @@ fn a_deleted_namespace_issues_no_token_and_leaves_no_rows() {
     assert!(cluster.rows::<OrphansByCreator>().is_empty());
     assert!(cluster.rows::<CleanupQueue>().is_empty());
     assert_eq!(cluster.revocations, Revocations::default());
+}
+
+#[test]
+fn deleting_a_child_and_then_its_parent_leaves_no_path_tombstone() {
+    let (mut cluster, [root, shop, eu, _]) = tenants();
+
+    for (parent, child) in [(&shop, &eu), (&root, &shop)] {
+        child
+            .enter(&mut cluster)
+            .revoke_path(&root.admin, "auth/userpass")
+            .unwrap();
+
+        let action = ManageNamespaces::Delete(Name::parse(child.namespace.name()).unwrap());
+        parent
+            .enter(&mut cluster)
+            .commit(|context, random| {
+                namespace::delete(&permit(context, &root.admin, action)?, random)
+            })
+            .unwrap();
+        finish_deletion(root.enter(&mut cluster));
+    }
+
+    cluster.wait("2000h");
+    cluster.run_all_cleanup();
+    assert!(cluster.rows::<TokenPathTombstones>().is_empty());
 }

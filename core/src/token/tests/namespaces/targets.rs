@@ -198,3 +198,91 @@ fn a_count_pages_through_only_its_own_namespace() {
     assert_eq!(ScanCursor::parse(&shop.namespace, cursor.as_bytes()), None);
     assert_eq!(count_page(&mut cluster, &shop, None), (1, None));
 }
+
+/// Returns a token of the root that may do everything, except in `shop`.
+fn denied_in_shop(cluster: &mut TestCluster, root: &Tenant) -> TokenId {
+    let denial = r#"path "shop/*" { capabilities = ["deny"] }"#;
+    root.enter(cluster)
+        .write_policy("operator", &format!("{ADMIN_POLICY}\n{denial}"));
+    cluster.child(&root.admin, "operator")
+}
+
+#[test]
+fn a_denial_in_a_descendant_protects_its_tokens() {
+    let (mut cluster, [root, shop, _, lab]) = tenants();
+    let ann = shop.log_in(&mut cluster, TokenType::Service);
+    let operator = denied_in_shop(&mut cluster, &root);
+
+    for target in targets(&ann) {
+        let reasons = [
+            reason(cluster.lookup(&operator, target.clone())),
+            reason(cluster.renew(&operator, target.clone(), TtlRequest::Default)),
+            reason(cluster.revoke_orphan(&operator, target.clone())),
+            reason(cluster.revoke(&operator, target)),
+        ];
+        assert_eq!(reasons, ["PERMISSION_DENIED"; 4]);
+    }
+
+    for entity in [
+        ann.info.entity.unwrap().to_string().as_str(),
+        "11111111-1111-4111-8111-111111111111",
+    ] {
+        assert_eq!(
+            reason(cluster.revoke_entity(&operator, entity)),
+            "PERMISSION_DENIED"
+        );
+    }
+
+    let mut hold = Txn::default();
+    hold.insert_plain::<ExpirationHolds>(&(), &cluster.now)
+        .unwrap();
+    cluster.apply(hold);
+    cluster.wait("2h");
+    assert_eq!(
+        reason(cluster.revoke(&operator, TokenTarget::Id(ann.id))),
+        "PERMISSION_DENIED"
+    );
+
+    cluster.write_policy(
+        "operator",
+        r#"path "auth/token/revoke" { capabilities = ["update"] }"#,
+    );
+    assert!(
+        cluster
+            .revoke(&operator, TokenTarget::Id(lab.admin))
+            .unwrap()
+            .found
+    );
+}
+
+#[test]
+fn a_denial_in_a_descendant_hides_its_tokens_from_trees_and_previews() {
+    let (mut cluster, [root, shop, ..]) = tenants();
+    let ann = root.log_in(&mut cluster, TokenType::Service);
+    for path in [CreatePath::Child, CreatePath::Orphan] {
+        shop.enter(&mut cluster)
+            .create_at(&ann.id, path, CreateRequest::default())
+            .unwrap();
+    }
+    let operator = denied_in_shop(&mut cluster, &root);
+
+    for (caller, count) in [(&root.admin, 2), (&operator, 1)] {
+        let page = cluster.read(|context| {
+            let accessor = ann.info.accessor.as_ref().unwrap();
+            tree(
+                &permit(context, caller, ListTokens)?,
+                accessor,
+                &TokenFilter::default(),
+                None,
+                10,
+            )
+        });
+
+        assert_eq!(page.unwrap().tokens.len(), count);
+        assert_eq!(cluster.preview_entity(caller, "ann"), count);
+    }
+
+    let (orphans, notes) = cluster.revoke_entity(&operator, "ann").unwrap();
+    assert!(orphans.is_empty());
+    assert!(notes.contains("are not listed"));
+}
