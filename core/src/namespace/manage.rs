@@ -19,8 +19,6 @@ use crate::{
     types::{Meta, limits::NAMESPACES_MAX},
 };
 
-const CREATION_IS_ENABLED: bool = cfg!(debug_assertions);
-
 /// A change to a namespace's metadata.
 pub struct MetadataPatch<'a> {
     /// Whether to remove all existing entries.
@@ -90,10 +88,6 @@ fn create(
 ) -> Result<Plan<NamespaceRecord>, RequestError> {
     let view = context.view;
     cluster_version::require(view, ClusterVersion::V8, "creating a namespace")?;
-
-    if !CREATION_IS_ENABLED {
-        return Err(RequestError::invalid("namespaces are not supported"));
-    }
 
     // These reads also make the transaction conflict with the parent's deletion and with a new mount.
     if !is_open(context)? {
