@@ -62,12 +62,21 @@ pub fn due_passwords(
     after: Option<BackendKey>,
 ) -> Result<ScanPage<DuePasswords>, RequestError> {
     with_rotation_hooks(context, mount, |hooks, scope| {
-        // A new password would be deleted with the mount, before anyone could read it.
-        if scope.mount.closing || !namespace::is_open(scope.context)? {
+        if scope.mount.closing {
             return Ok((Vec::new(), None));
         }
 
-        (hooks.find_due)(scope, after)
+        let (mut due, next) = (hooks.find_due)(scope, after)?;
+
+        // A static role's new password would be deleted before anyone could read it. A due root target
+        // only resolves an interrupted rotation, which may block the repair of its connection.
+        if !due.is_empty() && !namespace::is_open(scope.context)? {
+            for connection in &mut due {
+                connection.targets.retain(|target| target.is_root);
+            }
+        }
+
+        Ok((due, next))
     })
 }
 
@@ -81,7 +90,7 @@ pub fn begin_rotation(
     random: &mut dyn Random,
 ) -> Result<Option<(Txn, Rotation)>, RequestError> {
     with_rotation_hooks(context, owner.mount, |hooks, scope| {
-        if !namespace::is_open(scope.context)? {
+        if !owner.is_root && !namespace::is_open(scope.context)? {
             return Ok(None);
         }
 

@@ -4,7 +4,7 @@
 use tenure_core::{
     lease::credential,
     request_error::RequestError,
-    state::{CredentialQueue, Credentials, Leases, Mounts, RevocationStage, Txn},
+    state::{CredentialQueue, Credentials, Leases, Mounts, Namespaces, RevocationStage, Txn},
     token::Plan,
     types::Ttl,
 };
@@ -24,7 +24,10 @@ use crate::{
 const CREATION: &str = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'";
 
 pub(super) fn database_cluster() -> TestCluster {
-    let mut cluster = TestCluster::new(1);
+    with_database(TestCluster::new(1))
+}
+
+fn with_database(mut cluster: TestCluster) -> TestCluster {
     cluster.mount("db", &BACKEND);
     let connection = json!({
         "plugin_name": "postgresql-database-plugin",
@@ -259,6 +262,35 @@ fn finish(cluster: &mut TestCluster, target: &RotationTarget, outcome: RotationO
         Ok::<_, RequestError>(Plan { txn, response: () })
     });
     finished.unwrap();
+}
+
+#[test]
+fn a_closing_namespace_only_resolves_interrupted_root_rotations() {
+    let mut cluster = with_database(TestCluster::in_tenant(1));
+    let role = json!({"db_name": "pg", "username": "report", "rotation_period": "1h"});
+    cluster.write("db/static-roles/other", role).unwrap();
+    cluster.write("db/rotate-root/pg", json!({})).unwrap();
+
+    cluster.now = cluster.now.saturating_add_ms(3_600_000);
+    assert_eq!(due_now(&mut cluster).len(), 2);
+
+    let mut row = cluster.rows::<Namespaces>().remove(0);
+    row.value.closing = true;
+    let closed = cluster.commit(|context, random| {
+        let mut txn = Txn::default();
+        txn.update(context.view.barrier(), &row, random)?;
+        Ok::<_, RequestError>(Plan { txn, response: () })
+    });
+    closed.unwrap();
+
+    let due = due_now(&mut cluster);
+    assert_eq!(due.len(), 1);
+    assert!(begin(&mut cluster, &due[0]).call.operation == DatabaseOperation::LogIn);
+
+    finish(&mut cluster, &due[0], RotationOutcome::Changed);
+    cluster
+        .write("db/config/pg", json!({"username": "other"}))
+        .unwrap();
 }
 
 /// The new password must be kept while the outcome of an attempt is unknown.
