@@ -73,7 +73,7 @@ pub struct Cache {
 impl Cache {
     /// Returns the name and the usage of each cache that has a size limit, and resets the counts of
     /// misses.
-    pub fn take_usage(&self) -> [(&'static str, CacheUsage); 7] {
+    pub fn take_usage(&self) -> [(&'static str, CacheUsage); 10] {
         [
             ("tokens", self.tokens.take_usage()),
             ("entities", self.entities.take_usage()),
@@ -82,6 +82,9 @@ impl Cache {
             ("policies", self.acls.take_policy_usage()),
             ("acls", self.acls.take_acl_usage()),
             ("private_keys", self.private_keys.take_usage()),
+            ("namespaces", self.namespaces.take_usage()),
+            ("mounts", self.mounts.take_usage()),
+            ("mfa_enforcements", self.mfa_enforcements.take_usage()),
         ]
     }
 }

@@ -99,6 +99,11 @@ impl<T: Table<Key = ()>> SingletonCache<T> {
             self.others.insert(namespace, row, bytes);
         })
     }
+
+    /// Returns the usage by namespaces other than the root, whose row has no limit.
+    pub(super) fn take_usage(&self) -> CacheUsage {
+        self.others.take_usage()
+    }
 }
 
 impl<T: Table> Default for SingletonCache<T> {
