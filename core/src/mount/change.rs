@@ -186,6 +186,7 @@ pub fn unmount(
     let mut table = MountTable::load(context.view)?;
     let mut txn = Txn::default();
     let Some(index) = table.position(path) else {
+        check_not_meant_for_child(context, path)?;
         return Ok(Plan {
             txn,
             response: false,
@@ -233,6 +234,24 @@ fn notify_watchers(context: Context<'_>, txn: &mut Txn, path: &Path) {
 fn is_in_child_namespace(context: Context<'_>, path: &Path) -> Result<bool, MountError> {
     let first = path.segments().next().unwrap_or_default();
     Ok(namespace::child(context, first)?.is_some())
+}
+
+/// Rejects the unmount of an unused path such as `shop/kv` or `auth/shop/userpass`, if `shop` is a child
+/// namespace. A success would suggest that the child's mount is gone.
+fn check_not_meant_for_child(context: Context<'_>, path: &Path) -> Result<(), MountError> {
+    let method = path.as_str().strip_prefix("auth/");
+    let is_meant_for_child = match method.and_then(|method| method.split_once('/')) {
+        Some((first, _)) => namespace::child(context, first)?.is_some(),
+        None => is_in_child_namespace(context, path)?,
+    };
+
+    if is_meant_for_child {
+        let problem = "is not mounted in this namespace, but names a child namespace; send the \
+                       request in that namespace";
+        return Err(MountError::argument("path", problem));
+    }
+
+    Ok(())
 }
 
 fn has_credentials(context: Context<'_>, mount: Option<&MountRecord>) -> Result<bool, MountError> {

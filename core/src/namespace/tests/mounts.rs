@@ -1,9 +1,11 @@
 //! Tests of mounts in and next to namespaces.
 
+use std::collections::BTreeMap;
+
 use super::*;
 use crate::{
     mount::MountInfo,
-    state::MountNamespaces,
+    state::{MfaEnforcements, MountNamespaces},
     types::{MountId, limits::TENANT_MOUNTS_MAX},
 };
 
@@ -133,4 +135,50 @@ fn jobs_visit_an_identity_mount_only_once_it_has_work() {
         mount::index_identity_mount(context.view, txn, random).unwrap()
     });
     assert_eq!(f.found_by_jobs("identity"), ["identity", "shop/identity"]);
+}
+
+#[test]
+fn unmounting_a_childs_mount_from_its_parent_is_an_error() {
+    let (mut f, shop) = Fixture::with_shop();
+    f.send(&shop, mounting, "kv").unwrap();
+    f.send(ROOT, mounting, "auth/shop/ldap").unwrap();
+
+    for path in [
+        "shop",
+        "shop/kv",
+        "shop/auth/userpass",
+        "auth/shop/userpass",
+    ] {
+        assert_eq!(
+            reason(f.send(ROOT, unmounting, path)),
+            "INVALID_ARGUMENT",
+            "{path}"
+        );
+    }
+
+    assert!(f.send(ROOT, unmounting, "auth/shop/ldap").unwrap());
+    assert!(!f.send(ROOT, unmounting, "auth/shop").unwrap());
+    assert!(!f.send(ROOT, unmounting, "lab/kv").unwrap());
+}
+
+#[test]
+fn the_caches_of_tenants_report_their_usage() {
+    let (mut f, shop) = Fixture::with_shop();
+    f.send(&shop, mounting, "kv").unwrap();
+    f.store(&shop, |context, txn, random| {
+        txn.insert_in::<MfaEnforcements>(context.view, &(), &Default::default(), random)
+            .unwrap();
+    });
+
+    f.found_by_jobs("kv");
+    f.cluster
+        .cache
+        .mfa_enforcements
+        .singleton(&f.cluster.view().in_namespace(&shop))
+        .unwrap();
+
+    let usage = BTreeMap::from(f.cluster.cache.take_usage());
+    for cache in ["namespaces", "mounts", "mfa_enforcements"] {
+        assert!(usage[cache].bytes > 0, "{cache}");
+    }
 }
