@@ -122,7 +122,7 @@ fn check_prefix(permit: &Permit<'_, RevokePrefix>) -> Result<(), LeaseError> {
     Ok(())
 }
 
-/// Returns a warning if the prefix starts with a child namespace, or is another namespace's lease ID.
+/// Returns a warning if the prefix starts with a namespace's name, or is another namespace's lease ID.
 ///
 /// # Errors
 /// Fails if storage cannot be read.
@@ -141,6 +141,17 @@ pub fn prefix_warning(
     }
 
     let name = prefix.segments().next().unwrap_or_default();
+    let is_repeated = context
+        .namespace()
+        .path()
+        .split_terminator('/')
+        .any(|own| own == name);
+    if is_repeated && !has_mount_under(context, name)? {
+        return Ok(Some(
+            "a prefix is relative to the request's namespace; remove the namespace's path from it",
+        ));
+    }
+
     if namespace::child(context, name)?.is_none() {
         return Ok(None);
     }
@@ -153,6 +164,15 @@ pub fn prefix_warning(
             .acl(context)?
             .allows_any_under(&format!("{name}/"));
     Ok(is_concerned.then_some(WARNING))
+}
+
+fn has_mount_under(context: Context<'_>, name: &str) -> Result<bool, LeaseError> {
+    let table = context.cache.mounts.singleton(context.view)?;
+    Ok(table.is_some_and(|mounts| {
+        mounts
+            .iter()
+            .any(|mount| mount.path.segments().next() == Some(name))
+    }))
 }
 
 /// Revokes all tokens and leases of the context's namespace, which must not be the root.

@@ -32,14 +32,20 @@ pub fn inheritance_warnings(view: &View<'_>, path: &str, requested: Option<bool>
     }
 }
 
-/// Deletes the quotas and the exempt paths under the context's namespace.
+/// Deletes the quotas and the exempt paths under the context's namespace, if it is a child of the root. A
+/// deeper one keeps them, because a tenant could otherwise remove them by creating it again.
 pub(crate) fn delete_for_namespace(
     context: Context<'_>,
     txn: &mut Txn,
     random: &mut dyn Random,
 ) -> Result<(), QuotaError> {
     let view = context.view;
-    let Some(prefix) = view.namespace().path().strip_suffix('/') else {
+    let Some(prefix) = view
+        .namespace()
+        .path()
+        .strip_suffix('/')
+        .filter(|_| view.namespace().depth() == 1)
+    else {
         return Ok(());
     };
 

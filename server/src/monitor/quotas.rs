@@ -16,12 +16,17 @@ use crate::{
     telemetry::{gauge_value, label_value},
 };
 
+/// Bounds the average number of quotas that one update reads.
+const QUOTAS_PER_UPDATE: usize = 256;
+
 type NameLabel = [(&'static str, String); 1];
 
 #[derive(Default)]
 pub(super) struct QuotaGauges {
     /// The revision that the gauges were read at.
     revision: Option<u64>,
+    /// The number of updates since the last one that was due.
+    skipped: usize,
     exported: BTreeSet<NameLabel>,
     used: Family<NameLabel, Gauge>,
     max: Family<NameLabel, Gauge>,
@@ -49,6 +54,10 @@ impl QuotaGauges {
     pub(super) fn update(&mut self, state: &State) {
         let store = state.node.view().ok().map(StateView);
         let readable = store.zip(state.keys.get());
+        if readable.is_some() && !self.tick() {
+            return;
+        }
+
         let revision = readable.as_ref().map(|(store, _)| store.0.revision());
         if std::mem::replace(&mut self.revision, revision) == revision {
             return;
@@ -59,6 +68,13 @@ impl QuotaGauges {
             usage.map_err(Error::from).ok()
         });
         self.export(&quotas.unwrap_or_default());
+    }
+
+    /// Counts an update, and returns whether it is due to read the quotas.
+    fn tick(&mut self) -> bool {
+        let is_due = self.skipped >= self.exported.len() / QUOTAS_PER_UPDATE;
+        self.skipped = if is_due { 0 } else { self.skipped + 1 };
+        is_due
     }
 
     fn export(&mut self, quotas: &[LeaseCount]) {
@@ -72,6 +88,23 @@ impl QuotaGauges {
         for name in previous.difference(&self.exported) {
             self.used.remove(name);
             self.max.remove(name);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_quotas_are_read_less_often() {
+        for (quotas, expected) in [(64, 66), (8192, 2)] {
+            let mut gauges = QuotaGauges {
+                exported: (0..quotas).map(|n| [("name", format!("q{n}"))]).collect(),
+                ..QuotaGauges::default()
+            };
+
+            assert_eq!((0..66).filter(|_| gauges.tick()).count(), expected);
         }
     }
 }

@@ -62,7 +62,8 @@ impl Pipeline {
 
         // A token or a lease ID can select another namespace, whose limit applies too. Only system
         // calls do that, so secrets and logins need no further read.
-        if (path.starts_with("sys/") || path.starts_with("auth/token/"))
+        if limits.has_namespaces
+            && (path.starts_with("sys/") || path.starts_with("auth/token/"))
             && let Some(selected) = self.select_locally(request, call, requested)
             && let Some(other) = self.find_rate_rule(rules, selected.path(), path)
             && Some(other) != rule

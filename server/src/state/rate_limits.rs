@@ -19,8 +19,9 @@ use std::{
 use arc_swap::ArcSwapOption;
 use tenure_admission::ClientNetwork;
 use tenure_core::{
+    namespace,
     quota::{RateDecision, RateRule, RateRules},
-    state::{RateLimits, TAG, Table, View},
+    state::{Namespaces, RateLimits, TAG, Table, View},
 };
 use tenure_raft::{node::Node, state::Change};
 use tokio::time::Instant;
@@ -47,6 +48,8 @@ pub struct CompiledLimits {
     revision: u64,
     /// The limits.
     pub rules: RateRules,
+    /// Whether any namespace exists besides the root.
+    pub has_namespaces: bool,
 }
 
 /// Tracks this node's per-client usage, and when the limits last changed.
@@ -113,13 +116,14 @@ impl RateLimited {
 }
 
 impl RateLimiter {
-    /// Records whether a batch applied at `revision` changes the limits. This runs before the
-    /// change is visible to readers, so limits that are compiled from an older revision are
+    /// Records whether a batch applied at `revision` changes the limits or a namespace. This runs before
+    /// the change is visible to readers, so limits that are compiled from an older revision are
     /// compiled again.
     pub fn applied(&self, changes: &[Change], revision: u64) {
-        let is_rate_limit_key = |key: &[u8]| key.starts_with(&[TAG, RateLimits::ID]);
         let changed = changes.iter().any(|change| match change {
-            Change::Put { key, .. } | Change::Delete { key, .. } => is_rate_limit_key(key),
+            Change::Put { key, .. } | Change::Delete { key, .. } => {
+                key.starts_with(&[TAG, RateLimits::ID]) || key.starts_with(&[TAG, Namespaces::ID])
+            }
             Change::DeleteRange { .. } => false,
         });
         if changed {
@@ -184,6 +188,7 @@ impl RateLimiter {
             let compiled = Arc::new(CompiledLimits {
                 epoch,
                 revision: view.revision(),
+                has_namespaces: namespace::has_children(&view)?,
                 rules: RateRules::new(&row.map(|row| row.value).unwrap_or_default()),
             });
             keys.rates.0.store(Some(Arc::clone(&compiled)));

@@ -72,3 +72,21 @@ fn a_rate_limit_applies_however_its_namespace_is_selected() {
         Ok(())
     });
 }
+
+#[test]
+fn a_rate_limit_applies_to_the_tokens_of_a_later_namespace() {
+    const PATH: &str = "auth/token/lookup-self";
+
+    run(async |scenario| {
+        let cluster = single_node(scenario).await?;
+        let limit = json!({"path": format!("shop/{PATH}"), "rate": 1, "interval": "1h"});
+        root_in(&cluster, "").await?.write("sys/quotas/rate-limit/shop", limit).await?;
+
+        let mut shop = Tenant::create(&cluster, "shop").await?;
+        shop.http.in_namespace("");
+
+        shop.http.read(PATH).await?;
+        shop.http.request("GET", PATH, "").await?.must_be(429)?;
+        Ok(())
+    });
+}

@@ -477,3 +477,22 @@ fn irrevocable_leases_are_listed_in_their_namespace() {
 
     assert!(cluster.list_lease_ids(&root, "", 1).is_empty());
 }
+
+#[test]
+fn a_prefix_may_repeat_a_namespace_only_if_a_mount_has_that_name() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    for name in ["shop", "db"] {
+        cluster.namespace = cluster.create_namespace(name);
+    }
+
+    for prefix in ["shop/db/auth/userpass", "db/auth/userpass", "shop"] {
+        assert_eq!(
+            reason(cluster.revoke_leases(&root, prefix)),
+            "INVALID_ARGUMENT",
+            "{prefix}"
+        );
+    }
+
+    cluster.mount_database(&root, None);
+    assert_eq!(reason(cluster.revoke_leases(&root, "db/creds")), "OK");
+}

@@ -63,6 +63,14 @@ fn counts(cluster: &mut TestCluster) -> Vec<u64> {
         .collect()
 }
 
+fn delete_quotas(cluster: &mut TestCluster) {
+    let deleted = cluster.commit(|context, random| {
+        let mut txn = Txn::default();
+        quota::delete_for_namespace(context, &mut txn, random).map(|()| Plan { txn, response: () })
+    });
+    deleted.unwrap();
+}
+
 /// Creates `a`, `a/eu`, `b` and `b/eu`, and fills them and the root.
 fn populate(cluster: &mut TestCluster, root: &TokenId) {
     // A lease of the root can have the same full path as one of a tenant.
@@ -132,11 +140,7 @@ fn a_quota_is_enforced_until_it_is_deleted_with_its_namespace() {
         Some("QUOTA_EXCEEDED")
     );
 
-    let deleted = cluster.commit(|context, random| {
-        let mut txn = Txn::default();
-        quota::delete_for_namespace(context, &mut txn, random).map(|()| Plan { txn, response: () })
-    });
-    deleted.unwrap();
+    delete_quotas(&mut cluster);
 
     cluster.namespace = Namespace::ROOT;
     assert_eq!(counts(&mut cluster), [0]);
@@ -164,4 +168,18 @@ fn inheritance_and_more_quotas_require_cluster_version_8() {
 
     cluster.store.set_cluster_version(ClusterVersion::V8);
     write(&mut cluster, &root, "more", None, 1).unwrap();
+}
+
+#[test]
+fn deleting_a_tenants_child_keeps_its_quota() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    write(&mut cluster, &root, "a/eu/", None, 1).unwrap();
+    for name in ["a", "eu"] {
+        cluster.namespace = cluster.create_namespace(name);
+    }
+
+    delete_quotas(&mut cluster);
+
+    cluster.namespace = Namespace::ROOT;
+    assert_eq!(counts(&mut cluster), [0]);
 }
