@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{LeaseError, LeaseListScope, ListLeases};
+use super::{LeaseError, LeaseListScope, ListLeases, misdirected};
 use crate::{
     barrier::NameChain,
     namespace,
@@ -40,6 +40,10 @@ impl KeyPrefixes {
                 Self::Fixed([chain].into())
             });
         };
+        if after.is_none() {
+            misdirected::check_listing(permit, prefix)?;
+        }
+
         let normalized = token::normalize_source_path(context, prefix.as_str())?;
 
         // The cursor can be in a spelling whose last token has gone since.

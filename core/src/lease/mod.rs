@@ -19,6 +19,7 @@ mod list;
 mod list_prefixes;
 mod location;
 mod lookup;
+mod misdirected;
 mod payload;
 mod pending_revocation;
 mod renew;
@@ -38,10 +39,11 @@ pub use irrevocable::{Irrevocable, IrrevocablePage, list_irrevocable};
 pub use list::{CountBy, LeaseCountGroup, LeaseCountPage, LeasePage, count, list, list_children};
 pub use location::select_namespace;
 pub use lookup::lookup;
+pub use misdirected::prefix_warning;
 pub use payload::payload;
 pub(crate) use payload::{find_payload, is_readable};
 pub use renew::{RenewedLease, renew};
-pub use revoke::{key_of_lease, prefix_warning, revoke, revoke_prefix};
+pub use revoke::{key_of_lease, revoke, revoke_prefix};
 pub(crate) use revoke::{revoke_namespace, write_prefix_tombstone};
 
 #[cfg(test)]

@@ -4,20 +4,18 @@
 use super::{
     LeaseError, LeasePrecondition, RevokeLease, RevokePrefix,
     cleanup::{Termination, remove},
-    credential::any_under_prefix,
     entry::resolve,
     location::locate,
-    pending_revocation, token_lease,
+    misdirected, pending_revocation, token_lease,
 };
 use crate::{
     barrier::NameChain,
-    namespace,
     random::Random,
     state::{
         Event, EventKind, EventSubject, Leases, LeasesByToken, PrefixTombstones, Txn, range_of,
     },
     token::{self, Context, ErrorKind, MissingPrivilege, Permit, Plan, TokenError},
-    types::{LeaseId, Path, limits::LEASES_REVOKED_AT_ONCE_MAX},
+    types::{Path, limits::LEASES_REVOKED_AT_ONCE_MAX},
 };
 
 /// Revokes a lease. Also accepts a terminated lease whose external credential is not yet revoked,
@@ -26,6 +24,8 @@ pub fn revoke(
     permit: &Permit<'_, RevokeLease>,
     random: &mut dyn Random,
 ) -> Result<Plan<()>, LeaseError> {
+    misdirected::check_id(permit)?;
+
     if permit.action.0.is_token_lease() {
         return revoke_token(permit, random);
     }
@@ -83,7 +83,7 @@ pub fn revoke_prefix(
     permit: &Permit<'_, RevokePrefix>,
     random: &mut dyn Random,
 ) -> Result<Plan<()>, LeaseError> {
-    check_prefix(permit)?;
+    misdirected::check_revocation(permit)?;
 
     if permit.has_sudo() {
         return Ok(write_prefix_tombstone(
@@ -103,76 +103,6 @@ pub fn revoke_prefix(
         .name_chain(permit.action.prefix().segments());
     revoke_caller_leases(permit, &mut txn, &prefix)?;
     Ok(Plan { txn, response: () })
-}
-
-/// Rejects a prefix that is meant for another namespace, and would revoke nothing in this one.
-fn check_prefix(permit: &Permit<'_, RevokePrefix>) -> Result<(), LeaseError> {
-    let Some(warning) = prefix_warning(permit)? else {
-        return Ok(());
-    };
-
-    // Clients choose the paths of their own leases, which must remain revocable.
-    let view = permit.context.view;
-    let chain = view.name_chain(permit.action.prefix().segments());
-    let first = view.peek_keys::<Leases>(range_of::<Leases>(chain.as_bytes()), 1)?;
-    if first.is_empty() && !any_under_prefix(view, &chain)? {
-        return Err(LeaseError::argument("prefix", warning));
-    }
-
-    Ok(())
-}
-
-/// Returns a warning if the prefix starts with a namespace's name, or is another namespace's lease ID.
-///
-/// # Errors
-/// Fails if storage cannot be read.
-pub fn prefix_warning(
-    permit: &Permit<'_, RevokePrefix>,
-) -> Result<Option<&'static str>, LeaseError> {
-    const WARNING: &str = "the leases of another namespace are not revoked; send the request to that \
-                           namespace, with a prefix that is relative to it";
-
-    let context = permit.context;
-    let prefix = permit.action.prefix();
-
-    let suffix = LeaseId::parse(prefix.as_str()).map(|id| id.namespace());
-    if suffix.is_ok_and(|id| !id.is_root() && id != context.namespace().id()) {
-        return Ok(Some(WARNING));
-    }
-
-    let name = prefix.segments().next().unwrap_or_default();
-    let is_repeated = context
-        .namespace()
-        .path()
-        .split_terminator('/')
-        .any(|own| own == name);
-    if is_repeated && !has_mount_under(context, name)? {
-        return Ok(Some(
-            "a prefix is relative to the request's namespace; remove the namespace's path from it",
-        ));
-    }
-
-    if namespace::child(context, name)?.is_none() {
-        return Ok(None);
-    }
-
-    // Any other caller must not learn that the child exists.
-    let is_concerned = permit.has_sudo()
-        || permit
-            .caller
-            .entry()
-            .acl(context)?
-            .allows_any_under(&format!("{name}/"));
-    Ok(is_concerned.then_some(WARNING))
-}
-
-fn has_mount_under(context: Context<'_>, name: &str) -> Result<bool, LeaseError> {
-    let table = context.cache.mounts.singleton(context.view)?;
-    Ok(table.is_some_and(|mounts| {
-        mounts
-            .iter()
-            .any(|mount| mount.path.segments().next() == Some(name))
-    }))
 }
 
 /// Revokes all tokens and leases of the context's namespace, which must not be the root.

@@ -148,7 +148,7 @@ impl<'a> EntityRevocation<'a> {
         let (all_orphans, has_more_orphans) = orphans::created_by(revoked, &ids)?;
         let (orphans, omission) = listable_orphans(permit, all_orphans)?;
 
-        let mut remaining = describe_logins(record.as_deref(), &methods);
+        let mut remaining = describe_logins(record.as_deref(), &methods, home.path());
         if record.is_none() && !home.is_root() {
             remaining.push(REMAINING_ELSEWHERE.to_owned());
         }
@@ -406,7 +406,11 @@ fn reject_other_id(context: Context<'_>, id: &str) -> Result<(), TokenError> {
 }
 
 /// Describes whether the entity's client can get a new token.
-fn describe_logins(entity: Option<&EntityRecord>, methods: &[MountRecord]) -> Vec<String> {
+fn describe_logins(
+    entity: Option<&EntityRecord>,
+    methods: &[MountRecord],
+    namespace_path: &str,
+) -> Vec<String> {
     let Some(entity) = entity else {
         return vec![
             "no entity has this ID; if it was deleted, its client can log in again and gets a new \
@@ -433,7 +437,7 @@ fn describe_logins(entity: Option<&EntityRecord>, methods: &[MountRecord]) -> Ve
                 .iter()
                 .any(|alias| alias.mount == method.accessor)
         })
-        .map(|method| method.path.as_str())
+        .map(|method| [namespace_path, method.path.as_str()].concat())
         .collect();
     if paths.is_empty() {
         return vec![
@@ -445,7 +449,7 @@ fn describe_logins(entity: Option<&EntityRecord>, methods: &[MountRecord]) -> Ve
 
     vec![format!(
         "the entity can log in again at {}; to prevent that, run `tenure write \
-         identity/entity/id/{} disabled=true`, and then revoke its tokens again",
+         {namespace_path}identity/entity/id/{} disabled=true`, and then revoke its tokens again",
         paths.join(", "),
         entity.id
     )]

@@ -177,6 +177,33 @@ fn a_prefix_revocation_stays_in_its_namespace() {
     assert_eq!(reason(cluster.lookup_lease(&root, &lease)), "OK");
 }
 
+#[test]
+fn a_namespace_in_a_prefix_or_an_id_is_reported() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    let admin = enter_tenant(&mut cluster, &root, "shop");
+    let lease = cluster.grant_default(&admin, "db");
+
+    let prefixed = LeaseId::parse(&format!("shop/{}", lease.text())).unwrap();
+    assert_eq!(
+        reason(cluster.revoke_lease(&root, &prefixed)),
+        "INVALID_ARGUMENT"
+    );
+
+    cluster.namespace = Namespace::ROOT;
+    let error = cluster.revoke_leases(&root, "shop/db").unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .contains("`shop/sys/leases/revoke-prefix/db`")
+    );
+
+    let prefix = Path::parse("shop/db").ok();
+    let listed = cluster.with_list_permit(&root, &prefix, |permit| {
+        Ok(reason(list(permit, LeaseListScope::Managed, None, 1)))
+    });
+    assert_eq!(listed, "INVALID_ARGUMENT");
+}
+
 /// The fault of CVE-2020-7220.
 #[test]
 fn deleting_a_namespace_revokes_an_ancestors_leases_and_stops_grants() {

@@ -1,0 +1,150 @@
+//! Detects prefixes and lease IDs that include a namespace's path. They match nothing, so the request
+//! would otherwise appear to succeed.
+
+use super::{LeaseError, ListLeases, RevokeLease, RevokePrefix, credential::any_under_prefix};
+use crate::{
+    namespace,
+    state::{Leases, range_of},
+    token::{Action, Context, Permit},
+    types::{LeaseId, Path},
+};
+
+/// Rejects a prefix that is meant for another namespace, and would revoke nothing in this one.
+pub(super) fn check_revocation(permit: &Permit<'_, RevokePrefix>) -> Result<(), LeaseError> {
+    match prefix_warning(permit)? {
+        Some(problem) => require_leases(permit.context, permit.action.prefix(), problem),
+        None => Ok(()),
+    }
+}
+
+/// Rejects a prefix that is meant for a descendant, and would list nothing in this namespace.
+pub(super) fn check_listing(
+    permit: &Permit<'_, ListLeases>,
+    prefix: &Path,
+) -> Result<(), LeaseError> {
+    let Some(path) = descendant_endpoint(permit, prefix, "lookup")? else {
+        return Ok(());
+    };
+
+    let problem = format!("the leases of another namespace are not included; list `{path}`");
+    require_leases(permit.context, prefix, problem)
+}
+
+/// Rejects a lease ID that the caller has prefixed with the path of the lease's namespace. Without
+/// `sudo`, an unknown ID is reported anyway.
+pub(super) fn check_id(permit: &Permit<'_, RevokeLease>) -> Result<(), LeaseError> {
+    if !permit.has_sudo() {
+        return Ok(());
+    }
+
+    let context = permit.context;
+    let id = &permit.action.0;
+    let names = id
+        .path()
+        .segments()
+        .take_while(|name| is_in_namespace_path(context, name));
+
+    for skipped in 1..=names.count() {
+        let key = context.view.name_chain(id.segments().skip(skipped));
+        if id.is_token_lease() || context.view.peek_row::<Leases>(&key)?.is_some() {
+            let problem = "the ID's suffix selects the namespace; remove the namespace's path";
+            return Err(LeaseError::argument("lease_id", problem));
+        }
+    }
+
+    Ok(())
+}
+
+/// Returns a warning if the prefix starts with a namespace's name, or is another namespace's lease ID.
+///
+/// # Errors
+/// Fails if storage cannot be read.
+pub fn prefix_warning(permit: &Permit<'_, RevokePrefix>) -> Result<Option<String>, LeaseError> {
+    const NOT_REVOKED: &str = "the leases of another namespace are not revoked";
+
+    let context = permit.context;
+    let prefix = permit.action.prefix();
+    let endpoint = match permit.action {
+        RevokePrefix::Normal(_) => "revoke-prefix",
+        RevokePrefix::Forced(_) => "revoke-force",
+    };
+
+    let suffix = LeaseId::parse(prefix.as_str()).map(|id| id.namespace());
+    if suffix.is_ok_and(|id| !id.is_root() && id != context.namespace().id()) {
+        return Ok(Some(format!(
+            "{NOT_REVOKED}; write to `NAMESPACE/sys/leases/{endpoint}/LEASE_ID`"
+        )));
+    }
+
+    if let Some(path) = descendant_endpoint(permit, prefix, endpoint)? {
+        return Ok(Some(format!("{NOT_REVOKED}; write to `{path}`")));
+    }
+
+    let name = prefix.segments().next().unwrap_or_default();
+    if is_in_namespace_path(context, name) && !has_mount_under(context, name)? {
+        let warning =
+            "a prefix is relative to the request's namespace; remove the namespace's path from it";
+        return Ok(Some(warning.to_owned()));
+    }
+
+    Ok(None)
+}
+
+/// Returns the full API path for a prefix that starts with a descendant which the caller may see.
+fn descendant_endpoint<A: Action>(
+    permit: &Permit<'_, A>,
+    prefix: &Path,
+    endpoint: &str,
+) -> Result<Option<String>, LeaseError> {
+    let context = permit.context;
+    let directory = format!("{}/", prefix.as_str());
+    let (Some(record), local) = namespace::split(context, &directory)? else {
+        return Ok(None);
+    };
+
+    // Any other caller must not learn that the descendant exists.
+    let relative = directory.strip_suffix(local).unwrap_or_default();
+    if !permit.has_sudo()
+        && !permit
+            .caller
+            .entry()
+            .acl(context)?
+            .allows_any_under(relative)
+    {
+        return Ok(None);
+    }
+
+    let home = record.namespace.path();
+    let local = local.strip_suffix('/').unwrap_or("PREFIX");
+    Ok(Some(format!("{home}sys/leases/{endpoint}/{local}")))
+}
+
+/// Fails unless the prefix has leases in this namespace. Clients choose the paths of their own leases,
+/// which must remain reachable.
+fn require_leases(context: Context<'_>, prefix: &Path, problem: String) -> Result<(), LeaseError> {
+    let view = context.view;
+    let chain = view.name_chain(prefix.segments());
+    let first = view.peek_keys::<Leases>(range_of::<Leases>(chain.as_bytes()), 1)?;
+    if first.is_empty() && !any_under_prefix(view, &chain)? {
+        return Err(LeaseError::argument("prefix", problem));
+    }
+
+    Ok(())
+}
+
+fn is_in_namespace_path(context: Context<'_>, name: &str) -> bool {
+    context
+        .namespace()
+        .path()
+        .split_terminator('/')
+        .any(|own| own == name)
+}
+
+fn has_mount_under(context: Context<'_>, name: &str) -> Result<bool, LeaseError> {
+    let table = context.cache.mounts.singleton(context.view)?;
+    Ok(table.is_some_and(|mounts| {
+        mounts
+            .iter()
+            .any(|mount| mount.path.segments().next() == Some(name))
+    }))
+}
