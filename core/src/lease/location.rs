@@ -10,7 +10,7 @@ use crate::{
     namespace,
     policy::DenyReason,
     state::{Credentials, Leases},
-    token::{self, Action, Context, Permit, RequiredAccess, TokenEntry, authorize},
+    token::{self, Action, Context, Permit, TokenEntry, authorize},
     types::{LeaseId, Namespace, TokenId},
 };
 
@@ -18,15 +18,6 @@ use crate::{
 pub(super) struct LeaseLocation {
     pub(super) key: NameChain,
     pub(super) has_sudo: bool,
-}
-
-/// An authorized action that is checked again in another namespace.
-struct SameAction<'a, A>(&'a A);
-
-impl<A: Action> Action for SameAction<'_, A> {
-    fn required_access(&self) -> RequiredAccess<'_> {
-        self.0.required_access()
-    }
 }
 
 /// Returns the namespace in which to authorize an action on a lease, or `None` for the requested one.
@@ -76,7 +67,7 @@ pub(super) fn locate<A: Action>(
     let target = named_namespace(context, id)?.ok_or_else(|| LeaseError::not_found(permit, id))?;
     context.in_namespace(&target, |context| {
         let has_sudo = has_rule(context, permit.caller.entry(), &permit.action)?
-            && authorize(context, &permit.caller, SameAction(&permit.action))?.has_sudo();
+            && authorize(context, &permit.caller, &permit.action)?.has_sudo();
 
         Ok(LeaseLocation {
             key: context.view.name_chain(id.segments()),

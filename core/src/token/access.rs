@@ -67,3 +67,9 @@ pub trait Action {
     /// Returns the access that the action requires.
     fn required_access(&self) -> RequiredAccess<'_>;
 }
+
+impl<A: Action> Action for &A {
+    fn required_access(&self) -> RequiredAccess<'_> {
+        A::required_access(self)
+    }
+}

@@ -2,8 +2,7 @@
 //! and its descendants, except for those in which the caller's policies deny the action.
 
 use super::{
-    Action, CallerToken, Context, Permit, RequiredAccess, TokenEntry, TokenError, TokenTarget,
-    authorize,
+    Action, CallerToken, Context, Permit, TokenEntry, TokenError, TokenTarget, authorize,
     entry::{find, find_by_hash},
 };
 use crate::{
@@ -63,15 +62,6 @@ pub(super) fn resolve<A: Action>(
     Ok(Some((entry, id.cloned())))
 }
 
-/// An authorized action that is checked again in another namespace.
-struct SameAction<'a, A>(&'a A);
-
-impl<A: Action> Action for SameAction<'_, A> {
-    fn required_access(&self) -> RequiredAccess<'_> {
-        self.0.required_access()
-    }
-}
-
 /// Checks that an action which is authorized in the context's namespace also reaches `home`. If the
 /// caller has a rule for the action there, that rule decides.
 pub(super) fn check_descendant(
@@ -84,9 +74,7 @@ pub(super) fn check_descendant(
         return Ok(());
     }
 
-    match context.in_namespace(home, |home| {
-        authorize(home, caller, SameAction(action)).map(drop)
-    }) {
+    match context.in_namespace(home, |home| authorize(home, caller, action).map(drop)) {
         Err(TokenError::NotGranted(denial))
             if matches!(denial.reason, DenyReason::NoRule | DenyReason::Operation) =>
         {

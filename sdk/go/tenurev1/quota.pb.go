@@ -5,7 +5,7 @@
 // everything. A quota's name is a single path segment.
 //
 // Only the root namespace manages quotas. A path can start with a namespace, as in "shop/" or
-// "shop/db", which need not exist yet. Deleting a namespace deletes the quotas under its path.
+// "shop/db", which need not exist yet. Deleting a child of the root deletes the quotas under its path.
 //
 // A request that exceeds a quota fails with RESOURCE_EXHAUSTED, and the reason RATE_LIMITED (with
 // `google.rpc.RetryInfo`) or QUOTA_EXCEEDED. See token.proto for authentication, error details and

@@ -397,14 +397,14 @@ type LookupWrappingResponse struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The path of the wrapped call. An unexpected path means that the token was substituted.
+	// The path of the wrapped call, relative to this request's namespace. An unexpected path means that
+	// the token was substituted.
 	CreationPath string `protobuf:"bytes,1,opt,name=creation_path,json=creationPath,proto3" json:"creation_path,omitempty"`
 	// When the token was created.
 	CreationTime *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=creation_time,json=creationTime,proto3" json:"creation_time,omitempty"`
 	// The token's initial TTL.
 	CreationTtl *durationpb.Duration `protobuf:"bytes,3,opt,name=creation_ttl,json=creationTtl,proto3" json:"creation_ttl,omitempty"`
-	// The namespace that `creation_path` is in, such as `shop/eu/`. Empty for the root namespace. Check
-	// both, because any namespace can have the same path.
+	// The namespace of the wrapped call, such as `shop/eu/`. Empty for the root namespace.
 	NamespacePath string `protobuf:"bytes,4,opt,name=namespace_path,json=namespacePath,proto3" json:"namespace_path,omitempty"`
 }
 

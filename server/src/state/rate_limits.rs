@@ -48,7 +48,7 @@ pub struct CompiledLimits {
     revision: u64,
     /// The limits.
     pub rules: RateRules,
-    /// Whether any namespace exists besides the root.
+    /// Whether any namespace exists besides the root. It is checked only if there are limits.
     pub has_namespaces: bool,
 }
 
@@ -185,11 +185,12 @@ impl RateLimiter {
             let state = StateView(node.view()?);
             let view = View::root(&state, &keys.barrier);
             let row = view.peek_row::<RateLimits>(&())?;
+            let rules = RateRules::new(&row.map(|row| row.value).unwrap_or_default());
             let compiled = Arc::new(CompiledLimits {
                 epoch,
                 revision: view.revision(),
-                has_namespaces: namespace::has_children(&view)?,
-                rules: RateRules::new(&row.map(|row| row.value).unwrap_or_default()),
+                has_namespaces: !rules.is_empty() && namespace::has_children(&view)?,
+                rules,
             });
             keys.rates.0.store(Some(Arc::clone(&compiled)));
             Ok(compiled)
