@@ -201,8 +201,13 @@ pub(crate) static RESOURCES: LazyLock<Vec<Type>> = LazyLock::new(|| {
         field("rate", Number).required(),
         field("interval", Duration).default("1"),
         field("block_interval", Duration),
+        field(INHERITABLE, Bool),
     ];
-    let lease_count = [field("path", Text), field("max_leases", Number).required()];
+    let lease_count = [
+        field("path", Text),
+        field("max_leases", Number).required(),
+        field(INHERITABLE, Bool),
+    ];
     let quotas = [
         field("rate_limit_exempt_paths", StringList),
         field("enable_rate_limit_response_headers", Bool),
@@ -223,12 +228,38 @@ pub(crate) static RESOURCES: LazyLock<Vec<Type>> = LazyLock::new(|| {
     vec![
         new_type(Kind::Plain, role, &[&token_role]),
         new_type(Kind::Header, header, &[&[field("hmac", Bool)]]),
-        new_type(Kind::Plain, resource::RATE_LIMIT_QUOTA, &[&rate_limit]),
-        new_type(Kind::Plain, resource::LEASE_COUNT_QUOTA, &[&lease_count]),
+        new_type(
+            Kind::Plain,
+            quota(resource::RATE_LIMIT_QUOTA),
+            &[&rate_limit],
+        ),
+        new_type(
+            Kind::Plain,
+            quota(resource::LEASE_COUNT_QUOTA),
+            &[&lease_count],
+        ),
         plain("sys/quotas/config", &quotas),
         plain("sys/rotate/config", &rotation),
     ]
 });
+
+const INHERITABLE: &str = "inheritable";
+
+/// Describes a quota. The server keeps an omitted `inheritable`, whose default depends on the path.
+fn quota(resource: Resource) -> Resource {
+    Resource {
+        is_replaced: false,
+        computed: &[INHERITABLE],
+        normalize: |mut data| {
+            let is_global = data["path"] == "";
+            data.as_object_mut()?
+                .entry(INHERITABLE)
+                .or_insert(is_global.into());
+            Some(data)
+        },
+        ..resource
+    }
+}
 
 /// Returns the feature of a policy's text that needs a raised cluster version, and that version.
 pub(crate) fn gated_policy_feature(

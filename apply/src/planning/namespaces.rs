@@ -24,8 +24,8 @@ pub(super) fn export_warnings(snapshot: &Snapshot) -> Vec<String> {
         .values()
         .filter(|one| is_quota(&one.address))
     {
-        let default = text(&quota.data["path"]).is_empty();
-        if quota.data["inheritable"].as_bool() == Some(!default) {
+        // An export omits false, but the default of a global quota is true.
+        if text(&quota.data["path"]).is_empty() && quota.data["inheritable"] == false {
             warnings.push(printable(&format!(
                 "left out the inheritable field of {}",
                 quota.address

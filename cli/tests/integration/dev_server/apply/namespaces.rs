@@ -34,3 +34,20 @@ fn a_mount_in_a_namespace_is_rejected() {
 
     assert_contains(&output, &["belongs to the namespace shop/"]);
 }
+
+#[test]
+fn a_quota_keeps_its_inheritance_unless_the_file_sets_it() {
+    let server = DevServer::start();
+
+    for (fields, expected) in [
+        ("rate = 10  inheritable = true", "true"),
+        ("rate = 20", "true"),
+        ("rate = 20  inheritable = false", "false"),
+    ] {
+        let file = format!(r#"resource "sys/quotas/rate-limit/a" {{ path = "shop/"  {fields} }}"#);
+        server.apply("", &file);
+
+        let stored = server.run("tenure read -field=inheritable sys/quotas/rate-limit/a");
+        assert_eq!(stored.trim(), expected, "{fields}");
+    }
+}
