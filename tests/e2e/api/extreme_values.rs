@@ -134,6 +134,14 @@ fn check_denied(
     if UNRESTRICTED_METHODS.iter().any(|name| path.ends_with(&format!("/{name}"))) {
         return Ok(());
     }
+
+    // Any token may list the namespaces in which it has a capability, and this one has none.
+    if label.contains("/ListNamespaces listing ")
+        && unprivileged.as_ref().is_ok_and(Bytes::is_empty)
+    {
+        return Ok(());
+    }
+
     let code = |result: &Result<Bytes, Status>| result.as_ref().err().map(Status::code);
     let is_invalid_for_both =
         code(root) == Some(Code::InvalidArgument) && code(unprivileged) == code(root);

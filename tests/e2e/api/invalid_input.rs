@@ -40,6 +40,8 @@ const ACCEPT_EMPTY_MESSAGE: &[&str] = &[
     "ReadQuotaConfig",
     "WriteQuotaConfig",
     "ListMounts",
+    "ListNamespaces",
+    "ScanNamespaces",
     "GetOpenApiDocument",
     "GetEffectiveRules",
     "SaveSnapshot",

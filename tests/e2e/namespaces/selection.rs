@@ -123,6 +123,7 @@ fn an_unknown_namespace_is_denied_like_a_forbidden_one() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_lagging_standby_follows_a_name_between_a_namespace_and_a_mount() {
     run(async |scenario| {
         let options = ServerOptions { slow_hardware: true, ..ServerOptions::new(3)? };

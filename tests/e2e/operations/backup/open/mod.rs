@@ -62,7 +62,7 @@ impl OpenCommand {
         ensure!(errors.contains(message), "expected {message:?}: {errors}");
 
         let left: Vec<_> = fs::read_dir(self.dir.path().join("tmp"))?.collect();
-        ensure!(left.is_empty(), "files were left behind: {left:?}");
+        ensure!(left.is_empty(), "files were left behind: {left:?}: {errors}");
         Ok(())
     }
 
