@@ -320,3 +320,21 @@ impl TemporaryData {
         self.0.path()
     }
 }
+
+/// RocksDB's background threads can add a file while its directory is removed, which fails that attempt.
+const REMOVAL_ATTEMPTS: usize = 10;
+
+impl Drop for TemporaryData {
+    #[expect(clippy::print_stderr, reason = "the log has been closed by now")]
+    fn drop(&mut self) {
+        for attempt in 1..=REMOVAL_ATTEMPTS {
+            let Err(error) = std::fs::remove_dir_all(self.path()) else {
+                return;
+            };
+
+            if attempt == REMOVAL_ATTEMPTS && self.path().exists() {
+                eprintln!("failed to remove {}: {error}", self.path().display());
+            }
+        }
+    }
+}
