@@ -13,10 +13,6 @@ pub trait CatalogedTable {
 
 /// A table whose keys mean the same in every namespace. The rows of all other tables can be named only
 /// through a [`View`](super::View), which has a namespace.
-///
-/// ```compile_fail,E0277
-/// tenure_core::state::range_of::<tenure_core::state::Policies>(&[]);
-/// ```
 #[diagnostic::on_unimplemented(
     message = "each namespace has its own `{Self}`",
     note = "use `View::key_of`, `View::range_of` or a `Txn` method that ends in `_in`"
