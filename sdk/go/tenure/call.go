@@ -3,6 +3,7 @@ package tenure
 import (
 	"crypto/rand"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -28,6 +29,8 @@ type call struct {
 	request proto.Message
 	reply   any
 	options []grpc.CallOption
+	// namespace is empty for the root.
+	namespace string
 	// wrapTTL is set if the caller requested a wrapped response, and can receive its token.
 	wrapTTL string
 	// idempotent is set if resending is harmless with any token.
@@ -57,6 +60,13 @@ func newCall(method string, request proto.Message, reply any, options []grpc.Cal
 		c.request.ProtoReflect().Set(id, protoreflect.ValueOfString(hex.EncodeToString(random[:])))
 	}
 	return c, nil
+}
+
+// rejectsRequestID reports whether the server accepts no request ID for the call's path. Only the
+// server can tell that shop/sys/auth is a system path of a namespace, and not a path in a mount.
+func rejectsRequestID(err error) bool {
+	var e *Error
+	return errors.As(err, &e) && e.Code == codes.InvalidArgument && strings.HasPrefix(e.Message, "request_id: not supported")
 }
 
 // checkResult returns an error if a successful response lacks the call's result.

@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -23,6 +24,8 @@ import (
 type Client struct {
 	transport *transport
 	token     Secret
+	// namespace is a path such as "shop/eu/", or empty for the root.
+	namespace string
 	// session supplies the token instead, if it is set.
 	session *Session
 	// guard is set in the client that a session passes to its auth method, and in its copies.
@@ -37,16 +40,22 @@ func New(options ...Option) (*Client, error) {
 	for _, option := range options {
 		option(&settings)
 	}
+
+	namespace, err := parseNamespace(settings.namespace, settings.namespaceSource)
+	if err != nil {
+		return nil, err
+	}
+
 	transport, err := newTransport(settings)
 	if err != nil {
 		return nil, err
 	}
-	return &Client{transport: transport, token: settings.token}, nil
+	return &Client{transport: transport, token: settings.token, namespace: namespace}, nil
 }
 
-// WithToken returns a copy that shares the connections, and sends another token.
+// WithToken returns a copy that shares the connections and the namespace, and sends another token.
 func (c *Client) WithToken(token Secret) *Client {
-	return &Client{transport: c.transport, token: token, guard: c.guard}
+	return &Client{transport: c.transport, token: token, namespace: c.namespace, guard: c.guard}
 }
 
 // Close closes the connections, and with them all copies of the client, and its sessions, handles
@@ -67,12 +76,18 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 	if err != nil {
 		return err
 	}
+	call.namespace = c.namespaceFor(method)
 	call.wrapTTL = requestedWrapTTL(ctx, options)
 	ctx, cancel := c.transport.bound(ctx)
 	defer cancel()
-	return c.guard.check(message, func() error {
+	return c.guard.check(c.namespace, message, func() error {
 		return c.authenticated(ctx, call.idempotent, func(token Secret) error {
-			return c.transport.invoke(ctx, token, call)
+			err := c.transport.invoke(ctx, token, call)
+			if rejectsRequestID(err) && call.request != message {
+				call.request, call.repeatable = message, false
+				return c.transport.invoke(ctx, token, call)
+			}
+			return err
 		})
 	})
 }
@@ -80,14 +95,19 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 // NewStream opens a stream on one node, and does not resume it. Use it through a stub, or use
 // [KV.Watch] and [Client.WatchLeases], which do resume.
 func (c *Client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (stream grpc.ClientStream, err error) {
+	namespace := c.namespaceFor(method)
 	opening, cancel := c.transport.bound(ctx)
 	defer cancel()
 	err = c.authenticated(opening, true, func(token Secret) error {
-		return c.transport.retry(opening, true, func(attempt context.Context, n *node, conn *grpc.ClientConn) *Error {
+		return c.transport.retry(opening, true, func(attempt context.Context, n *node, conn *connection) *Error {
 			if err := n.probe(c.transport.outgoing(attempt, Secret{}), conn); err != nil {
 				return err
 			}
-			opened, err := conn.NewStream(c.transport.outgoing(ctx, token), desc, method, options...)
+			if err := c.transport.checkNamespaceSupport(attempt, n, conn, namespace); err != nil {
+				return err
+			}
+
+			opened, err := conn.NewStream(withNamespaceKey(c.transport.outgoing(ctx, token), namespace), desc, method, options...)
 			stream = opened
 			return n.convert(err, false)
 		})
@@ -97,9 +117,19 @@ func (c *Client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method st
 
 // authenticated calls send with the client's token or its session's.
 func (c *Client) authenticated(ctx context.Context, idempotent bool, send func(Secret) error) error {
-	if c.session != nil {
+	if c.session != nil && strings.HasPrefix(c.namespace, c.session.anonymous.namespace) {
 		return c.session.withLogin(ctx, idempotent, func(l *login) error { return send(l.client.token) })
 	}
+
+	// Outside its namespace, a valid token is rejected as invalid. That must not cause a login.
+	if c.session != nil {
+		current, err := c.session.validLogin(ctx)
+		if err != nil {
+			return err
+		}
+		return send(current.client.token)
+	}
+
 	for _, character := range c.token.Expose() {
 		if character < '!' || character > '~' {
 			return errors.New("tenure: the token contains whitespace or another invalid character")

@@ -136,40 +136,6 @@ func TestTheEnvironmentPrefersTenureVariables(t *testing.T) {
 	expect(t, []any{len(nodes), nodes[0].hostPort, nodes[1].hostPort, client.token.Expose()}, "[2 a:443 [::1]:8200 vault]")
 }
 
-func TestTheEnvironmentCanSelectOnlyTheRootNamespace(t *testing.T) {
-	for _, test := range []struct{ tenure, bao, vault, rejected string }{
-		{},
-		{vault: " "},
-		{vault: "// root /"},
-		{vault: "\troot\r\n"},
-		{tenure: "root", bao: "a", vault: "b"},
-		{bao: "/", vault: "b"},
-		{tenure: "a", bao: "root", rejected: "TENURE_NAMESPACE"},
-		{bao: "a", vault: "root", rejected: "BAO_NAMESPACE"},
-		{vault: "Root", rejected: "VAULT_NAMESPACE"},
-		{vault: "root/team", rejected: "VAULT_NAMESPACE"},
-		{vault: "/\troot", rejected: "VAULT_NAMESPACE"},
-		{vault: "\u00a0root", rejected: "VAULT_NAMESPACE"},
-	} {
-		t.Run(fmt.Sprintf("%q", test), func(t *testing.T) {
-			t.Setenv("TENURE_NAMESPACE", test.tenure)
-			t.Setenv("BAO_NAMESPACE", test.bao)
-			t.Setenv("VAULT_NAMESPACE", test.vault)
-
-			// Without FromEnv, the variables have no effect.
-			newClient(t, deadAddress)
-
-			if test.rejected == "" {
-				newClient(t, deadAddress, FromEnv())
-				return
-			}
-
-			err := errorOf(New(FromEnv(), WithAddresses(deadAddress)))
-			expectMessage(t, err, "only the root namespace; unset "+test.rejected+" or set TENURE_NAMESPACE=root")
-		})
-	}
-}
-
 func TestSecretsAreNotPrinted(t *testing.T) {
 	secret := NewSecret("canary")
 	hidden := struct{ password Secret }{secret}

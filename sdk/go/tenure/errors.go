@@ -25,6 +25,8 @@ var (
 	ErrHTTP2Required    = errors.New("tenure: a proxy does not carry HTTP/2 from the client to the server")
 	ErrExpired          = errors.New("tenure: the credential has expired or was revoked")
 	ErrClosed           = errors.New("tenure: the client, session, handle or watch is closed")
+
+	ErrNamespaceUnsupported = errors.New("tenure: the server did not confirm that it supports namespaces")
 )
 
 // Error is a failed call. Get it with [errors.As]. It never contains a secret.
@@ -50,7 +52,7 @@ type Error struct {
 
 	cause  error
 	status *status.Status
-	// misconfiguration is ErrUntrustedServer or ErrHTTP2Required if retrying this address cannot help.
+	// misconfiguration is the matching sentinel error if retrying this address cannot help.
 	misconfiguration error
 	// suggestsHTTP1 is set if a proxy without HTTP/2 causes this error. A health check confirms that.
 	suggestsHTTP1 bool
@@ -94,7 +96,7 @@ func (e *Error) Is(target error) bool {
 		return e.Reason == "RATE_LIMITED"
 	case ErrUnavailable:
 		return e.Code == codes.Unavailable && e.misconfiguration == nil
-	case ErrUntrustedServer, ErrHTTP2Required:
+	case ErrUntrustedServer, ErrHTTP2Required, ErrNamespaceUnsupported:
 		return e.misconfiguration == target
 	case context.DeadlineExceeded:
 		return e.Code == codes.DeadlineExceeded

@@ -21,7 +21,7 @@ type lockoutGuard struct {
 }
 
 // check calls send, unless the server has rejected the same login. A nil guard always calls it.
-func (g *lockoutGuard) check(request proto.Message, send func() error) error {
+func (g *lockoutGuard) check(namespace string, request proto.Message, send func() error) error {
 	if g == nil || !canLockOut(request) {
 		return send()
 	}
@@ -29,7 +29,7 @@ func (g *lockoutGuard) check(request proto.Message, send func() error) error {
 	if err != nil {
 		return err
 	}
-	hash := sha256.Sum256(encoded)
+	hash := sha256.Sum256(append([]byte(namespace+"\x00"), encoded...))
 	if rejection, ok := g.rejected.Load(hash); ok {
 		return rejection.(error)
 	}
@@ -48,7 +48,8 @@ func canLockOut(request proto.Message) bool {
 	case *tenurev1.LoginRequest:
 		data = request.GetData()
 	case *tenurev1.WriteRequest:
-		if strings.HasPrefix(strings.TrimLeft(request.GetPath(), "/"), "auth/") {
+		// The path can start with a namespace.
+		if strings.Contains("/"+request.GetPath(), "/auth/") {
 			data = request.GetData()
 		}
 	}

@@ -1,7 +1,7 @@
 package tenure
 
 // The metadata of calls. A service may forward the metadata of its own callers, so a context must
-// never change who makes a call, or turn its result into an empty one.
+// never change a call's token or namespace, or turn its result into an empty one.
 
 import (
 	"context"
@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	wrapTTLKey  = "x-vault-wrap-ttl"
-	wrapInfoKey = "tenure-wrap-info-bin"
+	namespaceKey = "x-vault-namespace"
+	wrapTTLKey   = "x-vault-wrap-ttl"
+	wrapInfoKey  = "tenure-wrap-info-bin"
 )
 
 // outgoing returns the context with Tenure's metadata. It omits the caller's reserved keys.
@@ -37,6 +38,14 @@ func (t *transport) outgoing(ctx context.Context, token Secret) context.Context 
 	}
 	md.Set("x-tenure-wait-for-ready", wait)
 	return metadata.NewOutgoingContext(ctx, md)
+}
+
+// withNamespaceKey adds a namespace to the result of outgoing, unless it is the root.
+func withNamespaceKey(ctx context.Context, namespace string) context.Context {
+	if namespace == "" {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, namespaceKey, namespace)
 }
 
 // isReserved reports whether a key identifies the client, or controls the server or the encoding.

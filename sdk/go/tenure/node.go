@@ -38,8 +38,14 @@ type node struct {
 	responsive atomic.Bool
 
 	mu     sync.Mutex
-	conn   *grpc.ClientConn
+	conn   *connection
 	closed bool
+}
+
+// connection is a gRPC channel, which replaces its socket after a failure.
+type connection struct {
+	*grpc.ClientConn
+	gate *namespaceGate
 }
 
 func newNode(address string, s *settings) (*node, error) {
@@ -62,7 +68,7 @@ func newNode(address string, s *settings) (*node, error) {
 }
 
 // connection returns the node's connection, which is created on first use.
-func (n *node) connection() (*grpc.ClientConn, *Error) {
+func (n *node) connection() (*connection, *Error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
@@ -76,8 +82,13 @@ func (n *node) connection() (*grpc.ClientConn, *Error) {
 	if n.usesTLS {
 		security = grpc.WithTransportCredentials(handshaker{credentials.NewTLS(nil), n})
 	}
+	gate := &namespaceGate{}
 	conn, err := grpc.Dial("passthrough:///"+n.hostPort, security,
-		grpc.WithContextDialer(n.dial),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			gate.dials.Add(1)
+			return n.dial(ctx)
+		}),
+		grpc.WithPerRPCCredentials(gate),
 		grpc.WithUserAgent("tenure-go"),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)),
 		// Pings find a frozen node or a broken link while a watch is idle.
@@ -91,12 +102,12 @@ func (n *node) connection() (*grpc.ClientConn, *Error) {
 	if err != nil {
 		return nil, n.convert(err, false)
 	}
-	n.conn = conn
-	return conn, nil
+	n.conn = &connection{conn, gate}
+	return n.conn, nil
 }
 
 // dial ignores proxy variables, as the other SDKs do.
-func (n *node) dial(ctx context.Context, _ string) (net.Conn, error) {
+func (n *node) dial(ctx context.Context) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", n.hostPort)
 	if err != nil {
 		n.untrusted.Store(nil)
@@ -112,7 +123,7 @@ func (n *node) dial(ctx context.Context, _ string) (net.Conn, error) {
 
 // detach returns the connection, if any, for the caller to close. Unless this is final, the next
 // call creates another.
-func (n *node) detach(final bool) *grpc.ClientConn {
+func (n *node) detach(final bool) *connection {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	conn := n.conn
@@ -121,7 +132,7 @@ func (n *node) detach(final bool) *grpc.ClientConn {
 }
 
 // probe returns an error that is safe to retry unless the node responds to a health check.
-func (n *node) probe(ctx context.Context, conn *grpc.ClientConn) *Error {
+func (n *node) probe(ctx context.Context, conn *connection) *Error {
 	// An agent responds to such a check itself, so that its cache is usable while the cluster is down.
 	ctx = metadata.AppendToOutgoingContext(ctx, "x-tenure-probe", "true")
 	err := n.convert(conn.Invoke(ctx, "/grpc.health.v1.Health/Check", &emptypb.Empty{}, &emptypb.Empty{}), false)
@@ -139,7 +150,7 @@ func (n *node) probe(ctx context.Context, conn *grpc.ClientConn) *Error {
 
 // probeUnlessResponsive probes a node that is new or has failed. A proxy without HTTP/2 would
 // deliver a write but lose its result, and might buffer a stream forever.
-func (n *node) probeUnlessResponsive(ctx context.Context, conn *grpc.ClientConn) *Error {
+func (n *node) probeUnlessResponsive(ctx context.Context, conn *connection) *Error {
 	if n.responsive.Load() {
 		return nil
 	}

@@ -30,8 +30,8 @@ type settings struct {
 	tls                                   *tls.Config
 	caFile, certFile, keyFile, serverName string
 
-	// envErr is why FromEnv rejected the environment. An option cannot return an error itself.
-	envErr error
+	// namespace is not validated yet. namespaceSource is the option or variable that set it.
+	namespace, namespaceSource string
 }
 
 // Logger receives the events and failures of background work. A *slog.Logger is one.
@@ -43,11 +43,15 @@ type Logger interface {
 // FromEnv applies those of these variables that are set, or their VAULT_ forms: TENURE_ADDR,
 // TENURE_TOKEN, TENURE_CACERT, TENURE_CLIENT_CERT, TENURE_CLIENT_KEY and TENURE_TLS_SERVER_NAME.
 //
-// [New] fails if the first non-empty one of TENURE_NAMESPACE, BAO_NAMESPACE and VAULT_NAMESPACE
-// names a namespace other than the root.
+// The first non-empty one of TENURE_NAMESPACE, BAO_NAMESPACE and VAULT_NAMESPACE sets the namespace.
 func FromEnv() Option {
 	return func(s *settings) {
-		s.envErr = checkNamespace()
+		for _, name := range []string{"TENURE_NAMESPACE", "BAO_NAMESPACE", "VAULT_NAMESPACE"} {
+			if value := os.Getenv(name); value != "" {
+				s.namespace, s.namespaceSource = value, name
+				break
+			}
+		}
 
 		var addresses, token string
 		for name, setting := range map[string]*string{
@@ -69,26 +73,6 @@ func FromEnv() Option {
 	}
 }
 
-// checkNamespace rejects a configured namespace, whose requests would otherwise run in the root.
-func checkNamespace() error {
-	for _, name := range []string{"TENURE_NAMESPACE", "BAO_NAMESPACE", "VAULT_NAMESPACE"} {
-		value := os.Getenv(name)
-		if value == "" {
-			continue
-		}
-
-		// The server accepts the same spellings in X-Vault-Namespace.
-		namespace := strings.Trim(strings.Trim(value, " \t\r\n"), "/ ")
-		if namespace == "" || namespace == "root" {
-			return nil
-		}
-
-		return fmt.Errorf("tenure: %s is %q, but this client supports only the root namespace; "+
-			"unset %s or set TENURE_NAMESPACE=root", name, value, name)
-	}
-	return nil
-}
-
 // WithAddresses sets the URLs of the nodes or of a load balancer, such as https://host:8200. An
 // argument can hold several, separated by commas.
 func WithAddresses(urls ...string) Option {
@@ -105,6 +89,12 @@ func WithAddresses(urls ...string) Option {
 // WithToken sets the token of calls outside a session.
 func WithToken(token string) Option {
 	return func(s *settings) { s.token = NewSecret(token) }
+}
+
+// WithNamespace sets the namespace of calls, logins and watches, such as "shop/eu". The default is
+// the root, which "" and "root" also select.
+func WithNamespace(path string) Option {
+	return func(s *settings) { s.namespace, s.namespaceSource = path, "WithNamespace" }
 }
 
 // WithTimeout sets the time limit, including retries, of calls whose context has no deadline. The

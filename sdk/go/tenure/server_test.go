@@ -32,6 +32,7 @@ func TestAgainstAServer(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *Client){
 		"kv": testKV, "watch": testWatch, "transit": testTransit, "logins": testLogins, "leases": testLeases, "tls": testTLS,
 		"identity tokens": testIdentityTokens, "wrapping": testWrapping, "mfa": testMFA,
+		"namespaces": testNamespaces, "namespace sessions": testNamespaceSessions, "login in a parent": testLoginInAParent,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, root) })
 	}

@@ -48,11 +48,12 @@ type login struct {
 }
 
 // NewSession logs in, and returns a session that stays logged in. It fails if the first login does.
+// The logins and the session's handles use the client's namespace.
 func (c *Client) NewSession(ctx context.Context, method AuthMethod) (*Session, error) {
 	s := &Session{
 		scope:     c.transport.scope.child(),
 		method:    method,
-		anonymous: &Client{transport: c.transport, guard: &lockoutGuard{}},
+		anonymous: &Client{transport: c.transport, namespace: c.namespace, guard: &lockoutGuard{}},
 		log:       c.transport.log,
 		changed:   make(chan struct{}),
 	}
@@ -68,7 +69,7 @@ func (c *Client) NewSession(ctx context.Context, method AuthMethod) (*Session, e
 // Client returns a client that sends the session's current token. While the session logs in again,
 // its calls wait. A lease that it obtains is revoked when that token expires.
 func (s *Session) Client() *Client {
-	return &Client{transport: s.anonymous.transport, session: s}
+	return &Client{transport: s.anonymous.transport, namespace: s.anonymous.namespace, session: s}
 }
 
 // LastError returns why the session could not log in again, or nil if its last login succeeded.
@@ -221,7 +222,7 @@ func (s *Session) logIn(ctx context.Context) (*login, error) {
 	if l.life.isRevoked() && time.Since(requestedAt) < ttl {
 		l.scope.close()
 		return nil, errors.New("tenure: the server rejects the token that it just issued; check that " +
-			"token_bound_cidrs includes this client's address")
+			"token_bound_cidrs includes this client's address, and that the client uses the token's namespace")
 	}
 	return l, nil
 }

@@ -79,8 +79,11 @@ func (s *resumingStream) receive(request, response proto.Message) (first bool, e
 	ctx, cancel := context.WithTimeout(s.ctx, s.timeout)
 	defer cancel()
 	return true, s.client.authenticated(ctx, true, func(token Secret) error {
-		return s.client.transport.retry(ctx, true, func(attempt context.Context, n *node, conn *grpc.ClientConn) *Error {
+		return s.client.transport.retry(ctx, true, func(attempt context.Context, n *node, conn *connection) *Error {
 			if err := n.probeUnlessResponsive(s.client.transport.outgoing(attempt, Secret{}), conn); err != nil {
+				return err
+			}
+			if err := s.client.transport.checkNamespaceSupport(attempt, n, conn, s.client.namespace); err != nil {
 				return err
 			}
 
@@ -91,11 +94,11 @@ func (s *resumingStream) receive(request, response proto.Message) (first bool, e
 }
 
 // open opens the stream and receives its first message, both before the attempt's deadline.
-func (s *resumingStream) open(attempt context.Context, conn *grpc.ClientConn, token Secret, request, response proto.Message) error {
+func (s *resumingStream) open(attempt context.Context, conn *connection, token Secret, request, response proto.Message) error {
 	ctx, cancel := context.WithCancel(s.client.transport.outgoing(s.ctx, token))
 	deadline, _ := attempt.Deadline()
 	timer := time.AfterFunc(time.Until(deadline), cancel)
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, s.method)
+	stream, err := conn.NewStream(withNamespaceKey(ctx, s.client.namespace), &grpc.StreamDesc{ServerStreams: true}, s.method)
 	if err == nil {
 		// RecvMsg reports the cause of a failure to send.
 		_ = stream.SendMsg(request)

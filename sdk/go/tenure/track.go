@@ -108,7 +108,7 @@ func isRejection(err error) bool {
 	}
 	switch e.Code {
 	case codes.NotFound, codes.PermissionDenied, codes.InvalidArgument, codes.FailedPrecondition, codes.Unauthenticated:
-		return true
+		return e.misconfiguration == nil
 	}
 	return false
 }

@@ -35,8 +35,6 @@ type transport struct {
 
 func newTransport(s settings) (*transport, error) {
 	switch {
-	case s.envErr != nil:
-		return nil, s.envErr
 	case len(s.addresses) == 0:
 		return nil, errors.New("tenure: no server address is configured; set TENURE_ADDR and use FromEnv, or use WithAddresses")
 	case s.timeout <= 0:
@@ -93,15 +91,20 @@ func (t *transport) invoke(ctx context.Context, token Secret, c *call) error {
 	if c.wrapTTL != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, wrapTTLKey, c.wrapTTL)
 	}
-	return t.retry(ctx, c.repeatable, func(attempt context.Context, n *node, conn *grpc.ClientConn) *Error {
+	return t.retry(ctx, c.repeatable, func(attempt context.Context, n *node, conn *connection) *Error {
 		if !c.repeatable {
 			// There is only one chance, so check the node first, and then allow all the time.
 			if err := n.probe(attempt, conn); err != nil {
 				return err
 			}
-			attempt = ctx
 		} else if err := n.probeUnlessResponsive(attempt, conn); err != nil {
 			return err
+		}
+		if err := t.checkNamespaceSupport(attempt, n, conn, c.namespace); err != nil {
+			return err
+		}
+		if !c.repeatable {
+			attempt = ctx
 		}
 
 		var server peer.Peer
@@ -113,7 +116,7 @@ func (t *transport) invoke(ctx context.Context, token Secret, c *call) error {
 			options = append(options, grpc.MaxRetryRPCBufferSize(0))
 		}
 
-		failure := conn.Invoke(attempt, c.method, c.request, c.reply, options...)
+		failure := conn.Invoke(withNamespaceKey(attempt, c.namespace), c.method, c.request, c.reply, options...)
 		err := n.convert(failure, server.Addr != nil && !isExcludedByGoAway(failure))
 		if err == nil {
 			err = c.checkResult(header, n.address)
@@ -126,7 +129,7 @@ func (t *transport) invoke(ctx context.Context, token Secret, c *call) error {
 }
 
 // retry calls send for one node after another, until it succeeds, fails permanently or ctx ends.
-func (t *transport) retry(ctx context.Context, repeatable bool, send func(context.Context, *node, *grpc.ClientConn) *Error) error {
+func (t *transport) retry(ctx context.Context, repeatable bool, send func(context.Context, *node, *connection) *Error) error {
 	var (
 		first     = int(t.preferred.Load())
 		limit     = t.attemptTimeout

@@ -38,6 +38,11 @@ type NamespaceServiceClient interface {
 	// FAILED_PRECONDITION if it has children, and succeeds if it does not exist. Requires `delete` on
 	// `sys/namespaces/<name>`.
 	DeleteNamespace(ctx context.Context, in *DeleteNamespaceRequest, opts ...grpc.CallOption) (*DeleteNamespaceResponse, error)
+	// Checks that every node of the cluster honours `x-vault-namespace`. Servers before 0.5.0 ignore it,
+	// so a client makes this call, with that metadata, before it sends others. Fails with
+	// FAILED_PRECONDITION below cluster version 8. Needs no token, is not audited, and does not reveal
+	// whether the namespace exists.
+	CheckNamespaceSupport(ctx context.Context, in *CheckNamespaceSupportRequest, opts ...grpc.CallOption) (*CheckNamespaceSupportResponse, error)
 }
 
 type namespaceServiceClient struct {
@@ -102,6 +107,15 @@ func (c *namespaceServiceClient) DeleteNamespace(ctx context.Context, in *Delete
 	return out, nil
 }
 
+func (c *namespaceServiceClient) CheckNamespaceSupport(ctx context.Context, in *CheckNamespaceSupportRequest, opts ...grpc.CallOption) (*CheckNamespaceSupportResponse, error) {
+	out := new(CheckNamespaceSupportResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.NamespaceService/CheckNamespaceSupport", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // NamespaceServiceServer is the server API for NamespaceService service.
 // All implementations must embed UnimplementedNamespaceServiceServer
 // for forward compatibility
@@ -127,6 +141,11 @@ type NamespaceServiceServer interface {
 	// FAILED_PRECONDITION if it has children, and succeeds if it does not exist. Requires `delete` on
 	// `sys/namespaces/<name>`.
 	DeleteNamespace(context.Context, *DeleteNamespaceRequest) (*DeleteNamespaceResponse, error)
+	// Checks that every node of the cluster honours `x-vault-namespace`. Servers before 0.5.0 ignore it,
+	// so a client makes this call, with that metadata, before it sends others. Fails with
+	// FAILED_PRECONDITION below cluster version 8. Needs no token, is not audited, and does not reveal
+	// whether the namespace exists.
+	CheckNamespaceSupport(context.Context, *CheckNamespaceSupportRequest) (*CheckNamespaceSupportResponse, error)
 	mustEmbedUnimplementedNamespaceServiceServer()
 }
 
@@ -151,6 +170,9 @@ func (UnimplementedNamespaceServiceServer) ScanNamespaces(context.Context, *Scan
 }
 func (UnimplementedNamespaceServiceServer) DeleteNamespace(context.Context, *DeleteNamespaceRequest) (*DeleteNamespaceResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method DeleteNamespace not implemented")
+}
+func (UnimplementedNamespaceServiceServer) CheckNamespaceSupport(context.Context, *CheckNamespaceSupportRequest) (*CheckNamespaceSupportResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method CheckNamespaceSupport not implemented")
 }
 func (UnimplementedNamespaceServiceServer) mustEmbedUnimplementedNamespaceServiceServer() {}
 
@@ -273,6 +295,24 @@ func _NamespaceService_DeleteNamespace_Handler(srv interface{}, ctx context.Cont
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NamespaceService_CheckNamespaceSupport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckNamespaceSupportRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NamespaceServiceServer).CheckNamespaceSupport(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.NamespaceService/CheckNamespaceSupport",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NamespaceServiceServer).CheckNamespaceSupport(ctx, req.(*CheckNamespaceSupportRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 var _NamespaceService_serviceDesc = grpc.ServiceDesc{
 	ServiceName: "tenure.v1.NamespaceService",
 	HandlerType: (*NamespaceServiceServer)(nil),
@@ -300,6 +340,10 @@ var _NamespaceService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteNamespace",
 			Handler:    _NamespaceService_DeleteNamespace_Handler,
+		},
+		{
+			MethodName: "CheckNamespaceSupport",
+			Handler:    _NamespaceService_CheckNamespaceSupport_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -49,6 +49,7 @@ class ScriptedServer:
         self.scripts = scripts
         self.requests: dict[str, list[bytes]] = {name: [] for name in scripts}
         self.tokens: dict[str, list[str]] = {name: [] for name in scripts}
+        self.namespaces: dict[str, list[str]] = {name: [] for name in scripts}
         self.calls: list[grpc.ServicerContext] = []
         handlers: list[Any] = [self]
         server = grpc.server(ThreadPoolExecutor(4), handlers)
@@ -66,7 +67,9 @@ class ScriptedServer:
         def play(request: bytes, context: grpc.ServicerContext) -> Iterator[bytes]:
             scripts = self.scripts[name]
             script = scripts.pop(0) if len(scripts) > 1 else scripts[0]
-            authorization = dict(context.invocation_metadata()).get("authorization", "")
+            metadata = dict(context.invocation_metadata())
+            self.namespaces[name].append(str(metadata.get("x-vault-namespace", "")))
+            authorization = metadata.get("authorization", "")
             self.tokens[name].append(str(authorization).removeprefix("Bearer "))
             self.calls.append(context)
             self.requests[name].append(request)

@@ -7,41 +7,49 @@ import unittest
 from unittest import mock
 
 import tenure
-import tenure.aio
 
 VARIABLES = ("TENURE_NAMESPACE", "BAO_NAMESPACE", "VAULT_NAMESPACE")
 
 
+def selected(namespace: str | None = None, **variables: str) -> str:
+    with (
+        mock.patch.dict(os.environ, variables, TENURE_ADDR="http://127.0.0.1:1", clear=True),
+        tenure.Client.from_env(namespace=namespace) as client,
+    ):
+        return client.namespace
+
+
 class NamespaceTest(unittest.TestCase):
-    def assert_accepted(self, **variables: str) -> None:
-        with mock.patch.dict(os.environ, variables, TENURE_ADDR="http://127.0.0.1:1", clear=True):
-            tenure.Client.from_env().close()
+    def test_the_root_has_several_spellings(self) -> None:
+        for value in ("", " ", "/", "root", "root/", "// root /", "\troot\r\n"):
+            with self.subTest(value=value):
+                self.assertEqual(selected(VAULT_NAMESPACE=value), "")
 
-    def assert_rejected(self, name: str, /, **variables: str) -> None:
-        message = f"^{name} .*only the root namespace; unset {name} or set TENURE_NAMESPACE=root$"
+    def test_paths_are_normalized(self) -> None:
+        for path in ("a", "Shop/e.u-_1", "a" * 64, "a/b/c/d/e/f/g/h"):
+            with self.subTest(path=path):
+                self.assertEqual(selected(path), f"{path}/")
+                self.assertEqual(selected(f"/{path}/"), f"{path}/")
 
-        with mock.patch.dict(os.environ, variables, TENURE_ADDR="http://127.0.0.1:1", clear=True):
-            self.assertRaisesRegex(tenure.ConfigError, message, tenure.Client.from_env)
-            self.assertRaisesRegex(tenure.ConfigError, message, tenure.aio.Client.from_env)
-
-    def test_the_root_is_accepted(self) -> None:
+    def test_the_error_for_an_invalid_path_names_its_variable(self) -> None:
+        malformed = ("a//b", "a/..", "a.", "a b", "a\n", "é", "/\troot", "a" * 65, "a/" * 9)
         for name in VARIABLES:
-            for value in ("", " ", "/", "root", "root/", "// root /", "\troot\r\n"):
-                with self.subTest(name=name, value=value):
-                    self.assert_accepted(**{name: value})
-
-    def test_other_namespaces_are_rejected(self) -> None:
-        for name in VARIABLES:
-            for value in ("team", "Root", "root/team", "/\troot", "\u00a0root"):
-                with self.subTest(name=name, value=value):
-                    self.assert_rejected(name, **{name: value})
+            for value in (*malformed, "Root", "root/team", "a/sys"):
+                with self.subTest(value=value), self.assertRaisesRegex(tenure.ConfigError, name):
+                    selected(**{name: value})
 
     def test_the_first_variable_that_is_not_empty_applies(self) -> None:
-        self.assert_accepted(TENURE_NAMESPACE="root", BAO_NAMESPACE="a", VAULT_NAMESPACE="b")
-        self.assert_accepted(BAO_NAMESPACE="/", VAULT_NAMESPACE="b")
-        self.assert_rejected("TENURE_NAMESPACE", TENURE_NAMESPACE="a", VAULT_NAMESPACE="root")
-        self.assert_rejected("VAULT_NAMESPACE", TENURE_NAMESPACE="", VAULT_NAMESPACE="b")
+        self.assertEqual(selected(TENURE_NAMESPACE="root", BAO_NAMESPACE="a"), "")
+        self.assertEqual(selected(BAO_NAMESPACE="a", VAULT_NAMESPACE="b"), "a/")
+        self.assertEqual(selected(TENURE_NAMESPACE="", VAULT_NAMESPACE="b"), "b/")
+
+    def test_the_argument_overrides_the_variables(self) -> None:
+        self.assertEqual(selected("a", TENURE_NAMESPACE=".."), "a/")
+        self.assertEqual(selected("", TENURE_NAMESPACE="b"), "")
 
     def test_the_constructor_ignores_the_environment(self) -> None:
-        with mock.patch.dict(os.environ, TENURE_NAMESPACE="team"):
-            tenure.Client("http://127.0.0.1:1").close()
+        with (
+            mock.patch.dict(os.environ, TENURE_NAMESPACE="team"),
+            tenure.Client("http://127.0.0.1:1") as client,
+        ):
+            self.assertEqual(client.namespace, "")

@@ -298,7 +298,7 @@ class SessionTest(ScriptedTest):
         node, agent = (ScriptedServer(self, GetSecret=[[secret(n)]]) for n in (1, 2))
 
         def read(**options: bool) -> int:
-            with tenure.Client.from_env(**options) as client:
+            with tenure.Client.from_env(namespace=None, **options) as client:
                 return client.with_timeout(TIMEOUT_S).kv.get("x").version
 
         variables = {"TENURE_ADDR": node.address, "VAULT_AGENT_ADDR": agent.address}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
+from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Caller:
-    """Makes calls with one time limit, and with a fixed token or that of a session."""
+    """Makes calls with one namespace and time limit, and with a fixed token or a session's."""
 
     transport: Transport
     runtime: Runtime
@@ -28,10 +28,12 @@ class Caller:
     session: LoginWorker | None = None
     # Set for the calls of a session's auth method.
     guard: LockoutGuard | None = None
+    # A path such as `shop/eu/`, or empty for the root.
+    namespace: str = ""
 
     async def call(self, request: Message, response_type: type[M]) -> M:
-        call = Call(request, response_type, self.timeout)
-        with self.guard.sending(request) if self.guard else contextlib.nullcontext():
+        call = Call(request, response_type, self.timeout, self.namespace)
+        with self.guard.sending(self.namespace, request) if self.guard else nullcontext():
             if self.session is None:
                 response = await self.transport.call(self.runtime, call, self.token)
             else:
@@ -39,6 +41,7 @@ class Caller:
                     self.runtime,
                     lambda login: self.transport.call(self.runtime, call, login.info.token),
                     self.timeout,
+                    self.namespace,
                     is_idempotent=call.is_idempotent,
                 )
         return response_type.FromString(response)

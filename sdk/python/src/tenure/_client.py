@@ -15,6 +15,7 @@ from ._calls import Calls
 from ._errors import ConfigError
 from ._files import StrPath, read_text
 from ._kv import Kv
+from ._namespace import namespace_from_env, parse_namespace
 from ._pki import Pki
 from ._runtime import BLOCKING, Runtime, blocking
 from ._secret import Secret
@@ -39,6 +40,7 @@ class BaseClient:
         addresses: str | Sequence[str],
         *,
         token: str | Secret | None = None,
+        namespace: str | None = None,
         ca_cert: StrPath | None = None,
         client_cert: StrPath | None = None,
         client_key: StrPath | None = None,
@@ -51,26 +53,33 @@ class BaseClient:
         if not urls:
             raise ConfigError("no server address is configured")
         secret, timeout = _check_token(token), _check_timeout(timeout)
+        namespace = parse_namespace(namespace)
         tls = TlsSettings(ca_cert, client_cert, client_key, tls_server_name)
         transport = Transport(urls, tls)
-        self._caller = Caller(transport, self._runtime, timeout, secret)
+        self._caller = Caller(transport, self._runtime, timeout, secret, namespace=namespace)
 
     @classmethod
-    def from_env(cls: type[C], *, use_agent: bool = False, use_token_file: bool = False) -> C:
+    def from_env(
+        cls: type[C],
+        *,
+        use_agent: bool = False,
+        use_token_file: bool = False,
+        namespace: str | None = None,
+    ) -> C:
         """Creates a client from the environment variables that the CLI also reads.
 
         These are `TENURE_ADDR`, `TENURE_TOKEN`, `TENURE_CACERT`, `TENURE_CLIENT_CERT`,
-        `TENURE_CLIENT_KEY` and `TENURE_TLS_SERVER_NAME`, or the same names with `VAULT_`.
+        `TENURE_CLIENT_KEY` and `TENURE_TLS_SERVER_NAME`, or the same names with `VAULT_`. The first
+        non-empty one of `TENURE_NAMESPACE`, `BAO_NAMESPACE` and `VAULT_NAMESPACE` is the namespace.
 
         Args:
             use_agent: Prefer `TENURE_AGENT_ADDR` to `TENURE_ADDR`.
             use_token_file: Without `TENURE_TOKEN`, read `~/.tenure-token` or `~/.vault-token`.
+            namespace: Use this namespace, whatever the variables contain.
 
         Raises:
-            ConfigError: A setting is invalid, or the first non-empty one of `TENURE_NAMESPACE`,
-                `BAO_NAMESPACE` and `VAULT_NAMESPACE` names a namespace other than the root.
+            ConfigError: A setting is invalid.
         """
-        _check_namespace()
 
         def variable(name: str) -> str | None:
             return os.environ.get(f"TENURE_{name}") or os.environ.get(f"VAULT_{name}") or None
@@ -82,6 +91,7 @@ class BaseClient:
         return cls(
             addresses,
             token=variable("TOKEN") or (_read_token_file() if use_token_file else None),
+            namespace=namespace_from_env() if namespace is None else namespace,
             ca_cert=variable("CACERT"),
             client_cert=variable("CLIENT_CERT"),
             client_key=variable("CLIENT_KEY"),
@@ -91,6 +101,18 @@ class BaseClient:
     def with_token(self: C, token: str | Secret | None) -> C:
         """Returns a copy that shares the connections, and sends another token or none."""
         return self._with(token=_check_token(token), session=None)
+
+    def with_namespace(self: C, namespace: str) -> C:
+        """Returns a copy in another namespace, with the same connections and token or session.
+
+        The path starts at the root, which `""` and `"root"` select.
+        """
+        return self._with(namespace=parse_namespace(namespace))
+
+    @property
+    def namespace(self) -> str:
+        """The path of the client's namespace, such as `shop/eu/`, or empty for the root."""
+        return self._caller.namespace
 
     def with_timeout(self: C, timeout: float) -> C:
         """Returns a copy that shares the connections, and has another time limit."""
@@ -109,7 +131,8 @@ class BaseClient:
         return client
 
     def __repr__(self) -> str:
-        return f"Client({[node.address for node in self._caller.transport.nodes]})"
+        namespace = f", namespace={self.namespace!r}" if self.namespace else ""
+        return f"Client({[node.address for node in self._caller.transport.nodes]}{namespace})"
 
 
 class Client(BaseClient):
@@ -121,6 +144,7 @@ class Client(BaseClient):
     Args:
         addresses: URLs such as `https://host:8200`, as a sequence or separated by commas.
         token: The token to send with every call.
+        namespace: The namespace of calls, logins and watches, such as `shop/eu`.
         ca_cert: A PEM file with the CA certificates to trust instead of the system's.
         client_cert: A PEM file with the client certificate, for mutual TLS.
         client_key: A PEM file with the client certificate's key.
@@ -181,23 +205,6 @@ class Client(BaseClient):
     patch = blocking(Calls.patch)
     delete = blocking(Calls.delete)
     list = blocking(Calls.list)
-
-
-def _check_namespace() -> None:
-    """Rejects a configured namespace, whose requests would otherwise run in the root."""
-    for name in ("TENURE_NAMESPACE", "BAO_NAMESPACE", "VAULT_NAMESPACE"):
-        value = os.environ.get(name)
-        if not value:
-            continue
-
-        # The server accepts the same spellings in X-Vault-Namespace.
-        if value.strip(" \t\r\n").strip("/ ") in ("", "root"):
-            return
-
-        raise ConfigError(
-            f"{name} is {value!r}, but this client supports only the root namespace; "
-            f"unset {name} or set TENURE_NAMESPACE=root"
-        )
 
 
 def _read_token_file() -> str | None:

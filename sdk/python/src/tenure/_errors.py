@@ -153,6 +153,10 @@ class CasMismatchError(FailedPreconditionError):
     """The check-and-set version is not the secret's current version."""
 
 
+class NamespaceUnsupportedError(FailedPreconditionError):
+    """No server confirmed that it supports namespaces, so the call was not sent."""
+
+
 class ResourceExhaustedError(TenureError):
     """A rate limit, quota or size limit was reached, or the server is overloaded."""
 

@@ -17,19 +17,19 @@ class LockoutGuard:
     """Remembers rejected logins. It compares requests, so it also covers custom auth methods."""
 
     def __init__(self) -> None:
-        self._rejections: dict[bytes, TenureError] = {}
+        self._rejections: dict[tuple[str, bytes], TenureError] = {}
 
     @contextlib.contextmanager
-    def sending(self, request: Message) -> Iterator[None]:
+    def sending(self, namespace: str, request: Message) -> Iterator[None]:
         """Raises the earlier error instead of running the block, if the login was rejected."""
         digest = hashlib.sha256(request.SerializeToString(deterministic=True)).digest()
-        if rejection := self._rejections.get(digest):
+        if rejection := self._rejections.get((namespace, digest)):
             raise copy.copy(rejection)
         try:
             yield
         except TenureError as error:
             if error.reason == "WRONG_CREDENTIALS" and _can_lock_out(request):
-                self._rejections[digest] = copy.copy(error)
+                self._rejections[namespace, digest] = copy.copy(error)
             raise
 
 

@@ -21,6 +21,7 @@ from ._errors import (
     DeadlineExceededError,
     InvalidTokenError,
     MfaRequiredError,
+    NamespaceUnsupportedError,
     NotFoundError,
     TenureError,
     as_invalid_token,
@@ -149,7 +150,7 @@ class LoginWorker(Worker):
         if login.lifetime.is_revoked:
             raise ConfigError(
                 "the server rejects the token that it just issued; check that token_bound_cidrs "
-                "includes this client's address"
+                "includes this client's address, and that the client uses the token's namespace"
             )
         return login, revocations
 
@@ -164,6 +165,7 @@ class LoginWorker(Worker):
         runtime: Runtime,
         send: Callable[[Login], Awaitable[T]],
         timeout: float,
+        namespace: str,
         is_idempotent: bool = False,
     ) -> T:
         """Calls `send` with a valid token, and once more with the next if the server rejects it."""
@@ -176,6 +178,9 @@ class LoginWorker(Worker):
             try:
                 return await send(login)
             except InvalidTokenError as error:
+                if not self.covers(namespace):
+                    raise
+
                 self.check_error(login, error)
                 # A request ID is scoped to its token, so it cannot protect a write with another.
                 if not may_resend or (error.maybe_applied and not is_idempotent):
@@ -188,7 +193,7 @@ class LoginWorker(Worker):
         async def send(login: Login) -> T:
             return request(login)
 
-        return run(self.call_with_login(BLOCKING, send, self.timeout))
+        return run(self.call_with_login(BLOCKING, send, self.timeout, self._client.namespace))
 
     def usable_login(self) -> Login | None:
         """Returns the login for a call, or `None` if the call must wait for the next one."""
@@ -215,6 +220,10 @@ class LoginWorker(Worker):
         self.transport.check_open()
         if self.is_stopped:
             raise ClosedError("the session has been closed")
+
+    def covers(self, namespace: str) -> bool:
+        """Returns whether a valid token is accepted there. Elsewhere it can appear invalid."""
+        return namespace.startswith(self._client.namespace)
 
     def check_error(self, login: Login, error: TenureError) -> None:
         """Starts the next login if `error`, from a call with `login`, shows that it is invalid."""
@@ -246,6 +255,10 @@ def _custom_login_error(failure: Exception) -> TenureError:
     return error
 
 
+def _is_final(error: TenureError) -> bool:
+    return error.code in _REJECTIONS and not isinstance(error, NamespaceUnsupportedError)
+
+
 class RevocationWorker(Worker):
     """Reports the revocation of a token and of its leases. Without it, the next renewal does."""
 
@@ -271,7 +284,7 @@ class RevocationWorker(Worker):
         except TenureError as error:
             if isinstance(error, CompactedError):
                 self._request.ClearField("start_revision")
-            elif error.code in _REJECTIONS or isinstance(error, ClosedError):
+            elif _is_final(error) or isinstance(error, ClosedError):
                 if not isinstance(error, ClosedError):
                     log.debug("stopped watching the token for revocations: %s", error)
                 self._session.check_error(self._login, error)
@@ -301,7 +314,7 @@ class RevocationWorker(Worker):
                 # A revoked lease has no time left until its credential has been deleted.
                 is_revoked = lease.HasField("ttl") and not lease.ttl.ToNanoseconds()
             except TenureError as error:
-                if error.code not in _REJECTIONS:
+                if not _is_final(error):
                     return
                 is_revoked = isinstance(error, NotFoundError)
             self._unchecked.pop()

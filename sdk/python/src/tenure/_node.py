@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from urllib.parse import urlsplit
 
@@ -59,6 +60,8 @@ class Node:
         self.tls = tls
         # Whether the last attempt at this node succeeded.
         self.is_responsive = False
+        # The monotonic time until which the last check for namespace support can be reused.
+        self.supports_namespaces_until = -math.inf
 
 
 def _parse_address(address: str) -> tuple[bool, str]:

@@ -57,7 +57,8 @@ class ResumingStream(Generic[M]):
                     # Waiting on a working stream does not count against the time to resume it.
                     deadline = time.monotonic() + caller.timeout
                 if session and self._login and isinstance(error, InvalidTokenError):
-                    session.check_error(self._login, error)
+                    if session.covers(caller.namespace):
+                        session.check_error(self._login, error)
                     if may_log_in:
                         may_log_in = False
                         continue
@@ -119,9 +120,13 @@ class ResumingStream(Generic[M]):
             # A proxy without HTTP/2 might buffer the stream forever.
             run(transport.probe(BLOCKING, self._node, deadline))
 
+        namespace = self._caller.namespace
+        run(transport.check_namespace_support(BLOCKING, self._node, namespace, deadline))
+
+        metadata = transport.metadata(token, namespace)
         channel = self._channel = self._node.channel
         method: grpc.UnaryStreamMultiCallable[bytes, bytes] = channel.unary_stream(self._path)
-        self._call = method(request.SerializeToString(), metadata=transport.metadata(token))
+        self._call = method(request.SerializeToString(), metadata=metadata)
         # `close` may have run before the call was stored.
         if self._closed.is_set():
             self._call.cancel()

@@ -21,7 +21,7 @@ from weakref import WeakSet
 
 import grpc
 from google.protobuf.descriptor import MethodDescriptor
-from google.protobuf.message import Message
+from google.protobuf.message import DecodeError, Message
 from grpc import StatusCode
 
 from ._errors import (
@@ -29,6 +29,7 @@ from ._errors import (
     ConfigError,
     DeadlineExceededError,
     Http2RequiredError,
+    NamespaceUnsupportedError,
     TenureError,
     UnavailableError,
     UntrustedServerError,
@@ -38,6 +39,7 @@ from ._node import Node
 from ._runtime import Metadata, Reply, Runtime, Signal
 from ._secret import Secret
 from ._tls_files import TlsContent, TlsFiles, TlsSettings
+from .v1.namespace_pb2 import CheckNamespaceSupportResponse
 
 M = TypeVar("M", bound=Message)
 
@@ -46,8 +48,20 @@ ATTEMPT_TIMEOUT_S = 3.0
 _BACKOFF_FIRST_S = 0.025
 _BACKOFF_MAX_S = 1.0
 _HEALTH_CHECK = "/grpc.health.v1.Health/Check"
+_NAMESPACE_CHECK = "/tenure.v1.NamespaceService/CheckNamespaceSupport"
+# gRPC reconnects without notice, possibly to another server. So only idempotent calls reuse a check
+# for namespace support, and only for this time.
+_NAMESPACE_CHECK_TTL_S = 1.0
+# The methods that belong to no namespace, and must work on a sealed node.
+_NODE_METHODS = (
+    _HEALTH_CHECK,
+    "/tenure.v1.SealService/GetSealStatus",
+    "/tenure.v1.SealService/Init",
+    "/tenure.v1.SealService/Unseal",
+    "/tenure.v1.ClusterService/Join",
+)
 # Errors after which only another address can help.
-_MISCONFIGURATIONS = (UntrustedServerError, Http2RequiredError)
+_MISCONFIGURATIONS = (UntrustedServerError, Http2RequiredError, NamespaceUnsupportedError)
 # Generic calls accept no request ID under these paths.
 _SYSTEM = ("sys/", "auth/")
 # The methods whose response always has content.
@@ -139,6 +153,7 @@ class Transport:
     def fail_over(self, failed: Node) -> None:
         """Moves to the next node, unless another thread already has."""
         failed.is_responsive = False
+        failed.supports_namespaces_until = -math.inf
         index = self._preferred
         if self.nodes[index] is failed:
             self._preferred = (index + 1) % len(self.nodes)
@@ -159,18 +174,20 @@ class Transport:
                         checks.callback(check.future(b"", wait_for_ready=True).cancel)
             yield
 
-    def metadata(self, token: Secret | None) -> Metadata:
+    def metadata(self, token: Secret | None, namespace: str) -> Metadata:
         # A partitioned node would wait for an active node in vain, so it must fail fast if the
         # client has another address.
         wait = "false" if len(self.nodes) > 1 else "election"
-        metadata = (("x-vault-request", "true"), ("x-tenure-wait-for-ready", wait))
+        metadata: Metadata = (("x-vault-request", "true"), ("x-tenure-wait-for-ready", wait))
+        if namespace:
+            metadata = (*metadata, ("x-vault-namespace", namespace))
         if token is None:
             return metadata
         return (*metadata, ("authorization", f"Bearer {token.expose()}"))
 
     async def call(self, runtime: Runtime, call: Call, token: Secret | None) -> bytes:
         """Makes a unary call, retrying until it succeeds, fails permanently or times out."""
-        metadata, backoff = self.metadata(token), Backoff()
+        metadata, backoff = self.metadata(token, call.namespace), Backoff()
         misconfiguration = MisconfigurationCheck(len(self.nodes))
         first, attempts, maybe_applied = self._preferred, 0, False
         attempt_timeout = ATTEMPT_TIMEOUT_S if call.is_repeatable else math.inf
@@ -181,9 +198,15 @@ class Transport:
                 # gRPC does not report whether a failed call was ever sent.
                 if not (call.is_repeatable and node.is_responsive):
                     await self.probe(runtime, node, call.deadline)
+                if not (call.is_idempotent and time.monotonic() < node.supports_namespaces_until):
+                    await self.check_namespace_support(runtime, node, call.namespace, call.deadline)
+
                 limit = min(call.deadline - time.monotonic(), attempt_timeout)
                 reply = await self._send(runtime, node, call.path, call.message, metadata, limit)
             except TenureError as error:
+                if call.remove_rejected_request_id(error):
+                    return await self.call(runtime, call, token)
+
                 can_resend = call.is_repeatable or not error.maybe_applied
                 # A rejected retry does not undo an earlier attempt.
                 error.maybe_applied = maybe_applied = maybe_applied or error.maybe_applied
@@ -212,7 +235,7 @@ class Transport:
         """Raises an error that is safe to retry unless the node responds to a health check."""
         limit = min(deadline - time.monotonic(), ATTEMPT_TIMEOUT_S)
         # An agent responds to such a check itself, so its cache works while the cluster is down.
-        metadata = (*self.metadata(None), ("x-tenure-probe", "true"))
+        metadata = (*self.metadata(None, ""), ("x-tenure-probe", "true"))
         try:
             await self._send(runtime, node, _HEALTH_CHECK, b"", metadata, limit)
         except (UnavailableError, DeadlineExceededError) as error:
@@ -221,6 +244,33 @@ class Transport:
         except TenureError:
             # Any other error is a response.
             self.check_open()
+
+    async def check_namespace_support(
+        self, runtime: Runtime, node: Node, namespace: str, deadline: float
+    ) -> None:
+        """Raises unless the node honors the namespace. Servers before 0.5.0 would use the root."""
+        if not namespace:
+            return
+
+        started = time.monotonic()
+        limit = min(deadline - started, ATTEMPT_TIMEOUT_S)
+        metadata = self.metadata(None, namespace)
+        try:
+            message, _ = await self._send(runtime, node, _NAMESPACE_CHECK, b"", metadata, limit)
+            received = CheckNamespaceSupportResponse.FromString(message).namespace_path
+        except DecodeError:
+            raise _unsupported(node, namespace, "the server's response is malformed") from None
+        except TenureError as error:
+            self.check_open()
+            error.maybe_applied = False
+            if error.is_transient or isinstance(error, _MISCONFIGURATIONS):
+                raise
+            raise _unsupported(node, namespace, _explain_failed_check(error)) from None
+
+        if received != namespace:
+            hint = "check whether a proxy changes x-vault-namespace"
+            raise _unsupported(node, namespace, f"the server received {received!r} instead; {hint}")
+        node.supports_namespaces_until = started + _NAMESPACE_CHECK_TTL_S
 
     async def _send(
         self,
@@ -250,7 +300,9 @@ class Call:
         is_repeatable: Whether resending is harmless with the same token.
     """
 
-    def __init__(self, request: Message, response_type: type[Message], timeout: float) -> None:
+    def __init__(
+        self, request: Message, response_type: type[Message], timeout: float, namespace: str
+    ) -> None:
         method = find_method(request)
         if method.server_streaming or method.client_streaming:
             raise ConfigError(f"{method.name} is a streaming method")
@@ -262,11 +314,29 @@ class Call:
         self.is_idempotent = bool(method.GetOptions().idempotency_level) or (
             is_system and method.name == "Read"
         )
+        self._without_request_id: Message | None = None
         if getattr(request, "request_id", None) == "" and not (self.is_idempotent or is_system):
+            self._without_request_id = request
             request = _with_request_id(request)
         self.is_repeatable = self.is_idempotent or bool(getattr(request, "request_id", None))
         self.path, self.message = f"/{service.full_name}/{method.name}", request.SerializeToString()
+        self.namespace = "" if self.path in _NODE_METHODS else namespace
         self.timeout, self.deadline = timeout, time.monotonic() + timeout
+
+    def remove_rejected_request_id(self, error: TenureError) -> bool:
+        """Removes the generated request ID if the path accepts none. Returns whether it did.
+
+        Only the server can tell that `shop/sys/auth` is a system path, and not a path in a mount.
+        """
+        if self._without_request_id is None or error.code != StatusCode.INVALID_ARGUMENT:
+            return False
+        if not error.message.startswith("request_id: not supported"):
+            return False
+
+        self.message = self._without_request_id.SerializeToString()
+        self._without_request_id = None
+        self.is_repeatable = False
+        return True
 
     def result(self, reply: Reply, address: str) -> bytes:
         """Returns the message of a successful response. Raises if it lacks the call's result."""
@@ -286,7 +356,7 @@ class Call:
 
 
 class MisconfigurationCheck:
-    """Ends the retries once no address has responded, and one is untrusted or lacks HTTP/2."""
+    """Ends the retries once no address has responded, and one of them is misconfigured."""
 
     def __init__(self, addresses: int) -> None:
         self._round: deque[TenureError] = deque(maxlen=addresses)
@@ -328,6 +398,19 @@ def find_method(request: Message) -> MethodDescriptor:
                 found: MethodDescriptor = method
                 return found
     raise ConfigError(f"{descriptor.full_name} is not the request of a unary method")
+
+
+def _explain_failed_check(error: TenureError) -> str:
+    if error.code in (StatusCode.UNIMPLEMENTED, StatusCode.NOT_FOUND):
+        return "the server does not support namespaces; upgrade it, or select the root namespace"
+    return error.message
+
+
+def _unsupported(node: Node, namespace: str, problem: str) -> NamespaceUnsupportedError:
+    message = f"cannot use the namespace {namespace!r}: {problem}"
+    error = NamespaceUnsupportedError(message, StatusCode.FAILED_PRECONDITION)
+    error.address = node.address
+    return error
 
 
 def _with_request_id(request: Message) -> Message:

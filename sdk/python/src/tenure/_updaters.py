@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 from grpc import StatusCode
 
 from ._credentials import AwsCredential, DatabaseCredential, IdentityToken
-from ._errors import ConfigError, InvalidTokenError, TenureError
+from ._errors import ConfigError, InvalidTokenError, NamespaceUnsupportedError, TenureError
 from ._handle import HandleWorker, T
 from ._lifetime import Lifetime
 from ._login import Login, LoginWorker
@@ -197,6 +197,8 @@ class SecretUpdater(HandleWorker[T]):
 
 def _is_rejection(error: TenureError) -> bool:
     """Returns whether the request itself is unacceptable, as opposed to a fault of the cluster."""
+    if isinstance(error, NamespaceUnsupportedError):
+        return False
     return isinstance(error, ConfigError) or error.code in _REJECTIONS
 
 
