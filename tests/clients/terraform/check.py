@@ -90,11 +90,11 @@ LISTS = [
 
 
 class Tofu:
-    """OpenTofu in a copy of the configuration."""
+    """OpenTofu in a copy of the configuration that has the name of `directory`."""
 
     def __init__(self, tools: Path, directory: Path, server: DevServer, variables: dict[str, object]) -> None:
         self.program, self.directory = tools / "bin" / "tofu", directory
-        shutil.copytree(Path(__file__).with_name("config"), directory)
+        shutil.copytree(Path(__file__).with_name(directory.name), directory)
         (directory / "terraform.tfvars.json").write_text(json.dumps(variables))
         settings = directory / "tofurc"
         settings.write_text(f'provider_installation {{\n filesystem_mirror {{ path = "{tools}/plugins" }}\n}}\n')
