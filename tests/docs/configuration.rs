@@ -201,9 +201,6 @@ fn append_unsupported_keys(tables: &[&KeyTable], out: &mut String) {
                 UnsupportedKey::RejectedUnlessFalse(reason) => {
                     ("error, unless false".to_owned(), reason)
                 }
-                UnsupportedKey::RejectedUnlessRoot(reason) => {
-                    ("error, unless `root`".to_owned(), reason)
-                }
                 UnsupportedKey::RejectedUnless(same, reason) => {
                     (format!("error, unless `{same}`"), reason)
                 }

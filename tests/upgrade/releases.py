@@ -41,7 +41,7 @@ RELEASES = [
         version="0.5.0",
         commit="251fe6f3",
         cluster_version=7,
-        gated_request=None,
+        gated_request=("POST", "sys/namespaces/gated", {}),
     ),
     Release(
         version="0.4.0",

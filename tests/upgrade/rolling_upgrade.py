@@ -236,7 +236,15 @@ class RollingUpgrade:
         status = wait_for("the version", lambda: self.active().call("GET", "sys/cluster-version"))
         return int(status["data"]["cluster_version"])
 
+    def check_namespace_is_not_ignored(self) -> None:
+        """Checks that no node, old or new, serves a namespaced command from the root."""
+        for node in self.members:
+            result = node.cli("policy", "list", "-namespace=staging", binary=self.new)
+            check(result.returncode != 0, f"{node.name} ignored the namespace: {result.stdout}")
+            check("namespace" in result.stderr, f"{node.name}: unexpected error: {result.stderr}")
+
     def check_gate(self, node: Node) -> None:
+        self.check_namespace_is_not_ignored()
         if not self.release.gated_request:
             print(f"SKIPPED: releases.py names no request that {self.release.version} cannot store")
             return

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_core::hcl::{Document, Item, NodeKind, Position, Word};
-use tenure_core::types::namespace;
 
 use super::error::{ConfigError, Origin};
 use super::keys::{self, KeyTable, UnsupportedKey, ValueType};
@@ -356,12 +355,9 @@ impl Section {
                     if as_bool(&item.node) == Ok(false) => {}
                 Some(UnsupportedKey::RejectedUnless(accepted, _))
                     if as_string(&item.node).is_ok_and(|text| text == accepted) => {}
-                Some(UnsupportedKey::RejectedUnlessRoot(_))
-                    if as_string(&item.node).is_ok_and(|name| namespace::is_root(&name)) => {}
                 Some(
                     UnsupportedKey::Rejected(reason)
                     | UnsupportedKey::RejectedUnlessFalse(reason)
-                    | UnsupportedKey::RejectedUnlessRoot(reason)
                     | UnsupportedKey::RejectedUnless(_, reason),
                 ) => {
                     return Err(self.error_at(origin, key, format!("not supported: {reason}")));

@@ -11,7 +11,6 @@ pub mod fuzz;
 mod handshake;
 mod layers;
 mod methods;
-mod namespace;
 mod polling;
 mod protocol;
 pub mod proxy;
@@ -35,7 +34,6 @@ pub use layers::{
     Reservation, ResponseBudget, WriteShare, WriteTicket,
 };
 pub use methods::Methods;
-pub use namespace::check_namespace;
 pub use protocol::{Protocol, is_upload};
 pub use shedding::Shedding;
 pub use socket::bindable_address;

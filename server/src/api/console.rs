@@ -128,17 +128,10 @@ pub fn serves(path: &str) -> bool {
 
 /// Responds to a request for a path that the console [`serves`].
 pub(super) fn respond(request: &Request<Body>) -> Response<Body> {
-    let empty = |status, name, value| {
-        let mut response = Response::new(Body::empty());
-        *response.status_mut() = status;
-        set(response.headers_mut(), name, value);
-        response
-    };
-
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let mut response = match request.uri().path().strip_prefix(ROOT) {
         _ if !is_read => empty(StatusCode::METHOD_NOT_ALLOWED, header::ALLOW, "GET, HEAD"),
-        None => empty(StatusCode::TEMPORARY_REDIRECT, header::LOCATION, ROOT),
+        None => redirect_to_root(request.uri().query()),
         Some("app.js") => SCRIPT.respond(request),
         Some("app.css") => STYLES.respond(request),
         Some("icon.svg") => ICON.respond(request),
@@ -158,6 +151,19 @@ pub(super) fn respond(request: &Request<Body>) -> Response<Body> {
     };
     response.extensions_mut().insert(code);
 
+    response
+}
+
+/// Keeps the query, which may select a namespace.
+fn redirect_to_root(query: Option<&str>) -> Response<Body> {
+    let location = query.map_or_else(|| ROOT.to_owned(), |query| format!("{ROOT}?{query}"));
+    empty(StatusCode::TEMPORARY_REDIRECT, header::LOCATION, &location)
+}
+
+fn empty(status: StatusCode, name: HeaderName, value: &str) -> Response<Body> {
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = status;
+    set(response.headers_mut(), name, value);
     response
 }
 

@@ -58,7 +58,9 @@ fn is_public(request: &Request<Body>) -> bool {
 
     match Protocol::from_request(request) {
         Protocol::Grpc => {
-            path == v1::GetSealStatusRequest::METHOD || path.starts_with("/grpc.health.v1.Health/")
+            path == v1::GetSealStatusRequest::METHOD
+                || path == v1::CheckNamespaceSupportRequest::METHOD
+                || path.starts_with("/grpc.health.v1.Health/")
         }
         Protocol::Http => {
             matches!(path, "/v1/sys/health" | "/v1/sys/seal-status") || console::serves(path)

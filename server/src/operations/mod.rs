@@ -122,6 +122,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use prost::DecodeError;
 use tenure_proto::{Rpc, v1};
+use tonic::Request;
 
 pub use self::{
     convert::timestamp,
@@ -135,7 +136,7 @@ pub use self::{
 use crate::{
     error::Error,
     instance::Instance,
-    pipeline::{AnyCall, Call, CallResponse},
+    pipeline::{AnyCall, Call, CallResponse, Pipeline},
 };
 
 /// How a gRPC method is served.
@@ -145,6 +146,8 @@ pub enum MethodHandler {
     Call(fn(Bytes) -> Result<Box<dyn AnyCall>, DecodeError>),
     /// Directly by this node, without a token, even while it is sealed.
     Unauthenticated(fn(&Instance, Bytes, Option<SocketAddr>) -> ResponseFuture<'_>),
+    /// Directly by this node, without a token, from the request's metadata.
+    Probe(fn(&Pipeline, Request<Bytes>) -> ResponseFuture<'_>),
 }
 
 /// The pending response of an unauthenticated call.
@@ -179,10 +182,13 @@ fn open<C: UnauthenticatedCall>(
     remote: Option<SocketAddr>,
 ) -> ResponseFuture<'_> {
     Box::pin(async move {
-        let call = C::decode(body)
-            .map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
+        let call: C = decode_request(body)?;
         call.execute(instance, remote).await.map(CallResponse::new)
     })
+}
+
+fn decode_request<C: Rpc>(body: Bytes) -> Result<C, Error> {
+    C::decode(body).map_err(|_| Error::invalid_argument("failed to decode the request message"))
 }
 
 macro_rules! open_calls {

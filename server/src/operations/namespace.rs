@@ -8,12 +8,28 @@ use tenure_core::{
 };
 use tenure_proto::v1;
 
-use super::convert::{page_rows, page_start, page_token, timestamp};
+use super::{
+    MethodHandler, Served,
+    convert::{page_rows, page_start, page_token, timestamp},
+    decode_request,
+};
 use crate::{
     error::Error,
-    pipeline::{Access, Call, Planned, Scope},
+    pipeline::{Access, Call, CallResponse, Planned, Scope},
     random::SystemRandom,
 };
+
+impl Served for v1::CheckNamespaceSupportRequest {
+    fn method() -> MethodHandler {
+        MethodHandler::Probe(|pipeline, request| {
+            Box::pin(async move {
+                let message: Self = decode_request(request.get_ref().clone())?;
+                let response = pipeline.check_namespace_support(request.map(|_| message));
+                response.await.map(CallResponse::new)
+            })
+        })
+    }
+}
 
 impl Call for v1::WriteNamespaceRequest {
     const ACCESS: Access = Access::Write;

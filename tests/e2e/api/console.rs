@@ -126,6 +126,9 @@ fn an_uninitialized_node_serves_the_bundle() {
         for path in ["/", "/ui"] {
             let response = curl(&cluster, path, &[])?;
             assert_eq!((response.status(), response.header("location")), ("307", Some("/ui/")));
+
+            let linked = curl(&cluster, &format!("{path}?namespace=shop"), &[])?;
+            assert_eq!(linked.header("location"), Some("/ui/?namespace=shop"));
         }
         assert_eq!(curl(&cluster, "/ui/", &["-X", "POST"])?.status(), "405");
         assert_eq!(curl(&cluster, "/uix", &[])?.status(), "404");

@@ -19,7 +19,8 @@ use crate::{TestResult, create_token, run, start, token_request};
 /// Methods that would change the node or the cluster itself.
 const SKIPPED_METHODS: [&str; 4] = ["Seal", "StepDown", "RemovePeer", "TuneTokens"];
 /// Methods that need no token, or no policy.
-const UNRESTRICTED_METHODS: [&str; 14] = [
+const UNRESTRICTED_METHODS: [&str; 15] = [
+    "CheckNamespaceSupport",
     "GetSealStatus",
     "Init",
     "Unseal",

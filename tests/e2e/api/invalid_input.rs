@@ -40,6 +40,7 @@ const ACCEPT_EMPTY_MESSAGE: &[&str] = &[
     "ReadQuotaConfig",
     "WriteQuotaConfig",
     "ListMounts",
+    "CheckNamespaceSupport",
     "ListNamespaces",
     "ScanNamespaces",
     "GetOpenApiDocument",

@@ -5,8 +5,9 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use crate::support::raw_grpc;
 use crate::{run, single_node};
 
-/// Clients find the active node with this method, whatever their namespace is.
-const IGNORES_NAMESPACE: &str = "/tenure.v1.SealService/GetSealStatus";
+/// These methods describe the node and the cluster, and read no namespace's data.
+const NEED_NO_NAMESPACE: [&str; 2] =
+    ["/tenure.v1.NamespaceService/CheckNamespaceSupport", "/tenure.v1.SealService/GetSealStatus"];
 
 #[test]
 fn every_method_rejects_an_unknown_namespace() {
@@ -29,7 +30,8 @@ fn every_method_rejects_an_unknown_namespace() {
             }
         }
 
-        ensure!(succeeded == [IGNORES_NAMESPACE], "{succeeded:#?}");
+        succeeded.sort();
+        ensure!(succeeded == NEED_NO_NAMESPACE, "{succeeded:#?}");
         Ok(())
     });
 }

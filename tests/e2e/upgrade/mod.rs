@@ -5,6 +5,7 @@ mod cluster_version;
 mod events;
 pub(crate) mod fixture;
 mod interfaces;
+mod namespaces;
 mod newer_snapshot;
 mod released_sdk;
 mod stored_data;

@@ -65,8 +65,6 @@ pub enum UnsupportedKey {
     RejectedUnlessFalse(&'static str),
     /// The given value matches Tenure's behaviour. Any other value is an error.
     RejectedUnless(&'static str, &'static str),
-    /// Any namespace but the root is an error.
-    RejectedUnlessRoot(&'static str),
 }
 
 /// A list of unsupported keys and their handling.

@@ -176,6 +176,10 @@ async fn serve_unary(
             return Ok(attach_wrap_info(reply).map(CallResponse::into_bytes));
         }
         UnaryMethod::Direct(MethodHandler::Call(decode)) => decode,
+        UnaryMethod::Direct(MethodHandler::Probe(serve)) => {
+            let reply = serve(&services.pipeline, request).await?;
+            return Ok(tonic::Response::new(reply.into_bytes()));
+        }
         UnaryMethod::Direct(MethodHandler::Unauthenticated(serve)) => {
             if path != v1::GetSealStatusRequest::METHOD {
                 RequestedNamespace::from_request(&request)?.require_root()?;

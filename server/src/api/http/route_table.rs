@@ -183,7 +183,7 @@ impl<C: HttpCall> Unary for C {
 
 /// Marks requests that have no `HttpCall` routes. The routes of the calls that a sealed node serves
 /// are in `sys::UNAUTHENTICATED_ROUTES`, and a login over HTTP is a write to a path in the auth
-/// method's mount. The last two are served only over gRPC.
+/// method's mount. The last three are served only over gRPC.
 macro_rules! served_elsewhere {
     ($($request:ident),*) => {$(
         impl Unary for v1::$request {
@@ -200,6 +200,7 @@ served_elsewhere!(
     UnsealRequest,
     JoinRequest,
     LoginRequest,
+    CheckNamespaceSupportRequest,
     CheckPolicyRequest,
     GetActiveNodeMetricsRequest
 );

@@ -8,6 +8,7 @@
 mod requested;
 mod routing;
 mod selection;
+mod support;
 mod visibility;
 
 pub use self::{requested::RequestedNamespace, routing::is_misrouted};

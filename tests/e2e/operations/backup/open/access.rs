@@ -50,7 +50,8 @@ fn the_cluster_and_the_snapshot_reject_each_others_tokens() {
             for method in raw_grpc::methods() {
                 let result = raw_grpc::call(&channel, &method, Vec::new(), token).await;
                 let code = result.err().map(|status| status.code());
-                let needs_token = !method.ends_with("/GetSealStatus");
+                let needs_token = !method.ends_with("/GetSealStatus")
+                    && !method.ends_with("/CheckNamespaceSupport");
                 ensure!(code == needs_token.then_some(Code::Unauthenticated), "{method}: {code:?}");
             }
         }
