@@ -72,6 +72,8 @@ enum Run {
     Database(runs::database::Arguments),
     /// Measure transit encryption on one and three nodes, and check that nothing is forwarded
     Transit(runs::transit::Arguments),
+    /// Compare kv reads and logins in a namespace with those in the root
+    Namespaces(runs::namespaces::Arguments),
     /// Measure the leader's CPU time for reads that non-voters serve
     Replicas(runs::replicas::Arguments),
     /// Measure the rotation and download of a large CRL
@@ -119,6 +121,7 @@ async fn run_benchmark(run: Run, dir: Option<PathBuf>) -> Outcome<()> {
         Run::Expiry(arguments) => runs::expiry::run(arguments, &dir).await,
         Run::Database(arguments) => runs::database::run(arguments, &dir).await,
         Run::Transit(arguments) => runs::transit::run(arguments, &dir).await,
+        Run::Namespaces(arguments) => runs::namespaces::run(arguments, &dir).await,
         Run::Replicas(arguments) => runs::replicas::run(arguments, &dir).await,
         Run::Crl(arguments) => runs::crl::run(arguments, &dir).await,
         Run::Steady(arguments) => runs::steady::run(arguments, &dir).await,

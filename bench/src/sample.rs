@@ -49,7 +49,8 @@ impl Sample {
     }
 }
 
-fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
+/// Returns the median, or `None` if there are no values.
+pub fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied()

@@ -8,7 +8,7 @@ use std::{
 
 use tenure_tests::server_cluster::{Outcome, Traffic};
 
-use super::{format_millis, grant_leases, median, temp_dir};
+use super::{format_millis, grant_leases, median, namespaces, temp_dir};
 use crate::{operation::TargetNode, tenure::Tenure};
 
 /// Number of writing clients.
@@ -25,6 +25,9 @@ pub struct Arguments {
     /// Number of live leases
     #[arg(long, default_value_t = 0)]
     leases: usize,
+    /// Number of namespaces, each with a mount
+    #[arg(long, default_value_t = 0)]
+    namespaces: usize,
     /// Fail if writes pause for longer than this many milliseconds
     #[arg(long, default_value_t = 1_500)]
     limit_ms: u64,
@@ -38,6 +41,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let temp = temp_dir(dir)?;
     let mut tenure = Tenure::start(temp.path(), 3, true).await?;
     grant_leases(&mut tenure, arguments.leases).await?;
+    namespaces::create_many(&mut tenure, arguments.namespaces).await?;
 
     let mut gaps = Vec::new();
     for round in 1..=arguments.rounds {

@@ -7,6 +7,7 @@ pub mod expiry;
 pub mod failover;
 pub mod fleet;
 pub mod growth;
+pub mod namespaces;
 pub mod ready;
 pub mod replicas;
 pub mod steady;

@@ -9,7 +9,7 @@ use std::{
 
 use tenure_tests::server_cluster::{Outcome, Traffic, WAIT_TIMEOUT, wait_until};
 
-use super::{format_millis, grant_leases, median, temp_dir};
+use super::{format_millis, grant_leases, median, namespaces, temp_dir};
 use crate::{
     limits::HOUR,
     operation::TargetNode,
@@ -22,6 +22,9 @@ pub struct Arguments {
     /// Numbers of live leases to measure
     #[arg(long, value_delimiter = ',', default_value = "1000,200000")]
     leases: Vec<usize>,
+    /// Number of namespaces, each with a mount
+    #[arg(long, default_value_t = 0)]
+    namespaces: usize,
     /// Number of restarts, and of step-downs
     #[arg(long, default_value_t = 5)]
     rounds: usize,
@@ -47,6 +50,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         let temp = temp_dir(dir)?;
         let mut tenure = Tenure::start(temp.path(), 1, false).await?;
         grant_leases(&mut tenure, *leases).await?;
+        namespaces::create_many(&mut tenure, arguments.namespaces).await?;
 
         let mut starts = Vec::new();
         let mut writes = Vec::new();
@@ -80,6 +84,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
 
     let temp = temp_dir(dir)?;
     let mut tenure = Tenure::start(temp.path(), 3, false).await?;
+    namespaces::create_many(&mut tenure, arguments.namespaces).await?;
+
     let mut gaps = Vec::new();
     for _ in 0..arguments.rounds {
         gaps.push(step_down_gap(&mut tenure).await?);
