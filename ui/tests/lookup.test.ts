@@ -9,7 +9,8 @@ const TOKEN = `hvs.${"t".repeat(24)}`;
 const REVOKED = `hvs.${"r".repeat(24)}`;
 const BATCH = `hvb.${"b-_".repeat(40)}`;
 const ACCESSOR = "a".repeat(24);
-const VALID = { token: [TOKEN, BATCH, "custom", '"quoted"'], accessor: [ACCESSOR] };
+const SUFFIXED = `${"n".repeat(24)}.${"0f".repeat(16)}`;
+const VALID = { token: [TOKEN, BATCH, "custom", '"quoted"'], accessor: [ACCESSOR, SUFFIXED] };
 
 function outcome(text: string, denied?: TokenQuery["kind"]): Promise<string> {
   const lookUp = ({ kind, value }: TokenQuery): Promise<string> => {
@@ -34,7 +35,7 @@ test("lookup: a token is found in the text around it", { quick: true }, async ()
     '\\"%\\"',
   ];
 
-  for (const value of [TOKEN, BATCH, ACCESSOR, "custom"])
+  for (const value of [TOKEN, BATCH, ACCESSOR, SUFFIXED, "custom"])
     for (const template of templates) assert.equal(await outcome(template.replace("%", value)), value, template);
 
   assert.equal(await outcome('"quoted"'), '"quoted"');
@@ -45,6 +46,8 @@ test("lookup: a token is found in the text around it", { quick: true }, async ()
 test("lookup: only a complete token or accessor is called revoked", { quick: true }, async () => {
   const damaged = [
     " ",
+    SUFFIXED.slice(0, -1),
+    `${SUFFIXED}0`,
     TOKEN.slice(0, -1),
     `${TOKEN}x`,
     TOKEN.slice(1),

@@ -1,8 +1,8 @@
 // Decides which actions to show. The server still authorizes every request.
 import { useLoad } from "../lib/hooks";
 import { ApiError, orElse } from "./errors";
-import { write } from "./http";
-import { session } from "./session";
+import { isOwnTokenPath, write } from "./http";
+import { policyScope, session } from "./session";
 
 const MAX_PATHS_PER_REQUEST = 256;
 const CACHE_MILLISECONDS = 10_000;
@@ -22,7 +22,10 @@ let batch: { paths: string[]; result: Promise<Record<string, string[]>> } | unde
 session.subscribe(() => cache.clear());
 
 /** Returns the token's capabilities on a path. Calls in the same task share one request. */
-function lookUp(path: string): Promise<string[]> {
+function lookUp(localPath: string): Promise<string[]> {
+  const { namespace, prefix } = policyScope();
+  const path = isOwnTokenPath(localPath) ? localPath : prefix + localPath;
+
   const cached = cache.get(path);
   if (cached) return cached;
   if (!batch || batch.paths.length === MAX_PATHS_PER_REQUEST) {
@@ -30,7 +33,11 @@ function lookUp(path: string): Promise<string[]> {
     const fetchBatch = async () => {
       if (batch?.paths === paths) batch = undefined;
       setTimeout(() => paths.forEach((each) => cache.delete(each)), CACHE_MILLISECONDS);
-      const request = write<Record<string, string[]>>("sys/capabilities-self", { paths }, { idempotent: true });
+      const request = write<Record<string, string[]>>(
+        "sys/capabilities-self",
+        { paths },
+        { idempotent: true, namespace },
+      );
       return (await orElse(request, undefined, "denied", "invalid"))?.data ?? {};
     };
     batch = { paths, result: Promise.resolve().then(fetchBatch) };

@@ -1,5 +1,6 @@
 import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
 import { Code, ConnectError } from "@connectrpc/connect";
+import { Store } from "../lib/store";
 
 export type ErrorKind =
   | "unauthenticated"
@@ -31,6 +32,15 @@ export class ApiError extends Error {
 export const MAYBE_APPLIED = "The request may have been applied.";
 
 export const networkError = () => new ApiError("network", "The server did not respond.");
+
+/** Counts the failures that suggest that a namespace was deleted, or that the token lost its access to it. */
+export const namespaceFailures = new Store(0);
+
+/** Only the message identifies these failures. A missed one is noticed at the next periodic check. */
+export function noteNamespaceFailure({ message }: ApiError): void {
+  if (/the namespace (does not exist|is being deleted)/.test(message))
+    namespaceFailures.set(namespaceFailures.value + 1);
+}
 
 const KINDS: Partial<Record<Code, ErrorKind>> = {
   [Code.Unauthenticated]: "unauthenticated",
@@ -70,6 +80,7 @@ export function toApiError(error: unknown): ApiError {
   if (error instanceof ApiError) return error;
   if (!(error instanceof ConnectError))
     return new ApiError("invalid", error instanceof Error ? error.message : String(error));
+  if (error.cause instanceof ApiError) return error.cause;
   const { reason } = errorInfo(error);
   if (reason === "" && [Code.Unknown, Code.Canceled, Code.Internal].includes(error.code)) return networkError();
   return new ApiError(KINDS[error.code] ?? "invalid", error.rawMessage, reason);

@@ -1,31 +1,54 @@
 // The gRPC-Web client, for the calls and streams that the HTTP API lacks.
 import type { DescService } from "@bufbuild/protobuf";
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
-import { type Client, Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
+import { type CallOptions, type Client, Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { TokenService } from "../gen/tenure/v1/token_pb";
 import { backoffMilliseconds, sleep, visible } from "../lib/async";
+import { isWithin, NAMESPACE_HEADER, pageNamespace, ROOT } from "../lib/namespace";
 import { useStore } from "../lib/store";
-import { type ApiError, errorInfo, MAYBE_APPLIED, toApiError } from "./errors";
-import { session, tokenRejected } from "./session";
+import { type ApiError, errorInfo, MAYBE_APPLIED, noteNamespaceFailure, toApiError } from "./errors";
+import { forgetNamespaceSupport, requireNamespaceSupport } from "./namespace-support";
+import { homeNamespace, session, tokenRejected } from "./session";
 
 const MAX_RETRIES = 6;
 /** The server sends a message every five seconds, so a longer silence means a dead connection. */
 const STREAM_SILENCE_MILLISECONDS = 20_000;
 
-/** Adds the token, and retries idempotent unary calls through a failover. */
+/** Returns the options of a call in another namespace than the page's. */
+export function inNamespace(namespace: string, signal?: AbortSignal): CallOptions {
+  return { headers: { [NAMESPACE_HEADER]: namespace }, signal };
+}
+
+/** Handles a failed call or stream. `token` is set if it had the session's token. */
+function noteFailure(error: ApiError, token: string | undefined): void {
+  if (error.transient) forgetNamespaceSupport();
+  if (token) noteNamespaceFailure(error);
+
+  // Outside its own subtree, a valid token gets the same error.
+  if (error.kind === "unauthenticated" && isWithin(pageNamespace, homeNamespace())) tokenRejected(token);
+}
+
+/** Adds the token and the namespace, and retries idempotent unary calls through a failover. */
 const authenticate: Interceptor = (next) => async (call) => {
   const current = call.header.has("x-vault-token") ? undefined : session.value;
   if (current) call.header.set("x-vault-token", current.token);
+
+  const namespace = call.header.get(NAMESPACE_HEADER) ?? pageNamespace;
+  if (namespace === ROOT) call.header.delete(NAMESPACE_HEADER);
+  else call.header.set(NAMESPACE_HEADER, namespace);
+
   const signal = current ? AbortSignal.any([call.signal, current.signal]) : call.signal;
   const repeatable = !call.stream && call.method.idempotency !== MethodOptions_IdempotencyLevel.IDEMPOTENCY_UNKNOWN;
   for (let attempt = 0; ; attempt += 1) {
+    await requireNamespaceSupport(namespace);
+
     try {
       return await next({ ...call, signal });
     } catch (cause) {
       const error = toApiError(cause);
-      if (error.kind === "unauthenticated") tokenRejected(current?.token);
+      noteFailure(error, current?.token);
       const applied = errorInfo(cause).applied ?? (error.transient ? "maybe" : "no");
       if (!repeatable && !call.stream && applied === "maybe")
         throw new ConnectError(`${error.message}\n${MAYBE_APPLIED}`, Code.Unavailable);
@@ -51,7 +74,7 @@ export function checkToken(token: string): Promise<Validity> {
   if (pendingCheck?.token === token) return pendingCheck.validity;
   const classify = (error: ApiError) =>
     error.kind === "unauthenticated" ? "invalid" : error.reason === "PERMISSION_DENIED" ? "valid" : error;
-  const lookup = client(TokenService).lookupSelf({}, { headers: { "x-vault-token": token } });
+  const lookup = client(TokenService).lookupSelf({}, { headers: { "x-vault-token": token, [NAMESPACE_HEADER]: ROOT } });
   const validity = lookup.then(
     (): Validity => "valid",
     (cause) => classify(toApiError(cause)),
@@ -123,7 +146,7 @@ export function useWatch<Message extends { revision: bigint }>(
       while (!stop.signal.aborted) {
         const error = await follow(onLive).then(() => undefined, toApiError);
         if (stop.signal.aborted) return;
-        if (error?.kind === "unauthenticated") tokenRejected(token);
+        if (error) noteFailure(error, token);
         if (error?.reason === "COMPACTED") cursor.revision = 0n;
         else if (error && !error.transient) return setState({ status: "failed", error });
         setState({ status: "reconnecting", error });

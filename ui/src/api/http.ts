@@ -1,13 +1,26 @@
 // The HTTP API client. Paths are given unencoded and without "/v1/".
 import { backoffMilliseconds, randomId, sleep } from "../lib/async";
 import { isObject, parseJson, stringifyJson } from "../lib/json";
+import { NAMESPACE_HEADER, pageNamespace, ROOT } from "../lib/namespace";
 import { encodePath, encodeQuery, type Query } from "../lib/router";
-import { ApiError, type ErrorKind, MAYBE_APPLIED, networkError, orElse } from "./errors";
+import {
+  ApiError,
+  type ErrorKind,
+  MAYBE_APPLIED,
+  networkError,
+  noteNamespaceFailure,
+  orElse,
+  toApiError,
+} from "./errors";
 import { checkToken } from "./grpc";
+import { forgetNamespaceSupport, requireNamespaceSupport } from "./namespace-support";
 import { session, tokenRejected } from "./session";
 
 /** How long a request is retried, which covers an election. */
 const RETRY_MILLISECONDS = 15_000;
+
+/** These run in the token's namespace. They are sent without one, so that they work even if the page's is deleted. */
+export const isOwnTokenPath = (path: string): boolean => /^auth\/token\/(lookup|renew|revoke)-self$/.test(path);
 
 export type Method = "GET" | "POST" | "PATCH" | "DELETE";
 
@@ -19,6 +32,8 @@ export interface Options {
   signal?: AbortSignal;
   /** Replaces the session's token. An empty string sends none. */
   token?: string;
+  /** Replaces the page's namespace. */
+  namespace?: string;
   /** Whether repeating the request is harmless. By default, only a GET is. */
   idempotent?: boolean;
   /** Sends a request ID, which makes retries safe. Paths under sys/ and auth/ accept none. */
@@ -57,14 +72,20 @@ async function responseError(response: Response, token: string | undefined): Pro
   );
 }
 
+function withOutcome(error: ApiError, maybeApplied: boolean): ApiError {
+  return maybeApplied ? new ApiError(error.kind, `${error.message}\n${MAYBE_APPLIED}`) : error;
+}
+
 /** Sends a request, retries it while that is safe, and returns a successful response. */
 export async function send(method: Method, path: string, options: Options = {}): Promise<Response> {
   // The browser would resolve these segments, and so address another path than the one displayed.
   if (/(^|\/)\.\.?(\/|$)/.test(path)) throw new ApiError("invalid", 'A path cannot contain "." or ".." as a segment.');
   const token = options.token ?? session.value?.token;
+  const namespace = options.namespace ?? (isOwnTokenPath(path) ? ROOT : pageNamespace);
   const signal = AbortSignal.any([options.signal, session.value?.signal].filter((each) => each !== undefined));
   const headers = new Headers({ "X-Vault-Request": "true", ...options.headers });
   if (token) headers.set("X-Vault-Token", token);
+  if (namespace !== ROOT) headers.set(NAMESPACE_HEADER, namespace);
   if (options.deduplicate) headers.set("X-Tenure-Request-Id", randomId());
   const body =
     options.body === undefined || typeof options.body === "string" ? options.body : stringifyJson(options.body);
@@ -75,17 +96,22 @@ export async function send(method: Method, path: string, options: Options = {}):
   const harmless = options.idempotent ?? method === "GET";
   let maybeApplied = false;
   for (let attempt = 0; ; attempt += 1) {
+    const unsupported = await requireNamespaceSupport(namespace).catch(toApiError);
+    if (unsupported) throw withOutcome(unsupported, maybeApplied);
+
     const response = await fetch(url, { method, headers, body, signal, cache: "no-store", redirect: "error" }).catch(
       () => undefined,
     );
     if (response?.ok || (response?.status === 404 && options.allowNotFound)) return response;
     const error = response ? await responseError(response, token) : networkError();
     if (error.kind === "unauthenticated") tokenRejected(token);
+    if (error.transient && !signal.aborted) forgetNamespaceSupport();
+    noteNamespaceFailure(error);
+
     const applied = response?.headers.get("X-Tenure-Applied") ?? (response && response.status < 500 ? "no" : "maybe");
     maybeApplied ||= applied === "maybe" && !harmless;
     const retry = error.transient && response?.status !== 429 && (!maybeApplied || options.deduplicate);
-    if (!retry || signal.aborted || Date.now() > deadline)
-      throw maybeApplied ? new ApiError(error.kind, `${error.message}\n${MAYBE_APPLIED}`) : error;
+    if (!retry || signal.aborted || Date.now() > deadline) throw withOutcome(error, maybeApplied);
     await sleep(backoffMilliseconds(attempt), signal);
   }
 }

@@ -20,7 +20,13 @@ export function sortedMounts(table: MountTable = {}): Mount[] {
 }
 
 /** Returns the mounts in which the token has a capability. Signed out, returns the advertised auth methods. */
-export async function visibleMounts(signal: AbortSignal): Promise<{ secret: Mount[]; auth: Mount[] }> {
-  const tables = await read<{ secret?: MountTable; auth?: MountTable }>("sys/internal/ui/mounts", { signal });
+export async function visibleMounts(
+  signal: AbortSignal,
+  namespace?: string,
+): Promise<{ secret: Mount[]; auth: Mount[] }> {
+  const tables = await read<{ secret?: MountTable; auth?: MountTable }>("sys/internal/ui/mounts", {
+    signal,
+    namespace,
+  });
   return { secret: sortedMounts(tables.secret), auth: sortedMounts(tables.auth) };
 }

@@ -1,9 +1,10 @@
 // The token's merged policy rules, which tell where it may go before any name is known.
 import { useLoad } from "../lib/hooks";
+import { pageNamespace } from "../lib/namespace";
 import { type Capability, loadCan } from "./capabilities";
 import { orElse } from "./errors";
 import { read } from "./http";
-import { session } from "./session";
+import { policyScope, session } from "./session";
 
 const CACHE_MILLISECONDS = 10_000;
 /** Stands for one unknown segment in a path. */
@@ -21,9 +22,21 @@ export interface Rule {
 
 type Paths = Record<string, { capabilities: string[] }>;
 
+/** Converts a rule for paths from the root, as the server returns it. Returns none if it cannot apply here. */
+function inPageNamespace(rule: Rule): Rule[] {
+  const names = pageNamespace.split("/").slice(0, -1);
+  if (!names.every((name, index) => segmentMatches(rule, index, name))) return [];
+
+  const segments = rule.segments.slice(names.length);
+  if (segments.length > 0) return [{ ...rule, segments }];
+
+  return rule.glob ? [{ ...rule, segments: [""] }] : [];
+}
+
 async function fetchRules(): Promise<Rule[]> {
+  const { namespace } = policyScope();
   const acl = await orElse(
-    read<{ root: boolean; exact_paths?: Paths; glob_paths?: Paths }>("sys/internal/ui/resultant-acl"),
+    read<{ root: boolean; exact_paths?: Paths; glob_paths?: Paths }>("sys/internal/ui/resultant-acl", { namespace }),
     undefined,
     "denied",
   );
@@ -39,7 +52,7 @@ async function fetchRules(): Promise<Rule[]> {
     const glob = path.endsWith("*") || !path.split("/").includes("+");
     return { ...rule, segments: path.replace(/\*$/, "").split("/"), glob };
   });
-  return [...exact, ...globs].filter((rule) => !rule.capabilities.includes("deny"));
+  return [...exact, ...globs].filter((rule) => !rule.capabilities.includes("deny")).flatMap(inPageNamespace);
 }
 
 let cached: { rules: Promise<Rule[]>; until: number } | undefined;

@@ -1,10 +1,13 @@
 // Holds the token, and shares it with the origin's other tabs. It is stored only in each tab's
 // sessionStorage, so that a reload keeps it and closing the last tab forgets it.
 import { randomId } from "../lib/async";
+import { isWithin, pageNamespace, ROOT } from "../lib/namespace";
+import { isOidcCallback } from "../lib/pending-login";
 import { browserStorage, tabStorage } from "../lib/storage";
 import { Store } from "../lib/store";
 
 const TOKEN_KEY = "tenure.token";
+const HOME_KEY = "tenure.token-namespace";
 /** A random value that each sign-out replaces. It tells a tab that was asleep or unloaded that it missed one. */
 const EPOCH_KEY = "tenure.epoch";
 /** A random value that each sign-in replaces. A tab with another value holds the token of an earlier sign-in. */
@@ -14,6 +17,8 @@ export interface Session {
   /** Distinguishes the sessions of one page. */
   id: number;
   token: string;
+  /** The token's namespace. For a token that may not look itself up, the namespace of the sign-in. */
+  home: string;
   /** Aborts when the session ends, which cancels its requests and streams. */
   signal: AbortSignal;
 }
@@ -21,7 +26,7 @@ export interface Session {
 type Message =
   /** A new tab asks for the session, and the others offer theirs. */
   | { type: "request" }
-  | { type: "offer" | "sign-in"; token: string; epoch: string; marker: string }
+  | { type: "offer" | "sign-in"; token: string; home?: string; epoch: string; marker: string }
   | { type: "rejected"; token: string }
   | { type: "sign-out"; notice: string };
 
@@ -29,8 +34,6 @@ const channel = new BroadcastChannel("tenure.session");
 const post = (message: Message) => channel.postMessage(message);
 const currentEpoch = () => browserStorage(EPOCH_KEY) ?? "";
 const currentMarker = () => browserStorage(MARKER_KEY) ?? "";
-
-export const isOidcCallback = () => /^\/ui\/vault\/auth\/.+\/oidc\/callback$/.test(location.pathname);
 
 let controller = new AbortController();
 let lastId = 0;
@@ -48,29 +51,44 @@ export const signOutNotice = new Store("");
 /** Counts the times that the user has signed out, in any tab. */
 export const signOuts = new Store(0);
 
-function adopt(token: string): void {
+/** Returns the namespace that has the token's policies and entity. */
+export const homeNamespace = (): string => session.value?.home ?? ROOT;
+
+/**
+ * Returns where to query the token's own access, and the prefix of the page's paths there. The `default` policy
+ * allows those queries only in the token's namespace.
+ */
+export function policyScope(): { namespace: string; prefix: string } {
+  const namespace = isWithin(pageNamespace, homeNamespace()) ? homeNamespace() : pageNamespace;
+
+  return { namespace, prefix: pageNamespace.slice(namespace.length) };
+}
+
+function adopt(token: string, home: string = ROOT): void {
   controller.abort();
   controller = new AbortController();
   epoch = currentEpoch();
   tabStorage(TOKEN_KEY, token);
+  tabStorage(HOME_KEY, home);
   tabStorage(EPOCH_KEY, epoch);
   tabStorage(MARKER_KEY, marker);
   hasOwnLogin = false;
   signOutNotice.set("");
-  session.set({ id: ++lastId, token, signal: controller.signal });
+  session.set({ id: ++lastId, token, home, signal: controller.signal });
 }
 
 /** Starts a session in every tab. */
-export function startSession(token: string): void {
+export function startSession(token: string, home: string): void {
   marker = browserStorage(MARKER_KEY, randomId()) ?? "";
-  adopt(token);
-  post({ type: "sign-in", token, epoch, marker });
+  adopt(token, home);
+  post({ type: "sign-in", token, home, epoch, marker });
 }
 
 /** Forgets a token that is no longer valid. The shell then unmounts every view, with its dialogs and data. */
 export function endSession(notice = ""): void {
   controller.abort();
   tabStorage(TOKEN_KEY, null);
+  tabStorage(HOME_KEY, null);
   signOutNotice.set(notice);
   session.set(undefined);
 }
@@ -117,14 +135,14 @@ channel.onmessage = ({ data }: MessageEvent<Message>) => {
   if (data.type === "rejected") return dropToken(data.token);
   catchUp();
   const token = session.value?.token;
-  if (data.type === "request") return token && post({ type: "offer", token, epoch, marker });
+  if (data.type === "request") return token && post({ type: "offer", token, home: homeNamespace(), epoch, marker });
   const wanted = data.type === "sign-in" ? data.token !== token : !token && !hasOwnLogin;
-  if (wanted && data.epoch === epoch && data.marker === marker) adopt(data.token);
+  if (wanted && data.epoch === epoch && data.marker === marker) adopt(data.token, data.home);
 };
 
 const stored = tabStorage(TOKEN_KEY);
 if (stored && (tabStorage(EPOCH_KEY) ?? "") === currentEpoch() && (tabStorage(MARKER_KEY) ?? "") === marker) {
-  adopt(stored);
+  adopt(stored, tabStorage(HOME_KEY));
 } else {
   signOutHere();
   requestSession();

@@ -1,9 +1,11 @@
 // Describes the session's token, and ends the session when the token expires.
+import { isWithin, namespaceLabel, pageNamespace, ROOT } from "../lib/namespace";
 import { Store } from "../lib/store";
 import { ApiError, orElse } from "./errors";
 import { checkToken } from "./grpc";
 import { read, write } from "./http";
-import { endSession, session, startSession, tokenRejected } from "./session";
+import { describeInaccessible, namespaceStatus } from "./namespaces";
+import { endSession, homeNamespace, session, startSession, tokenRejected } from "./session";
 
 /** How long the server has, once the expiry is noticed, to report that another client has renewed the token. */
 const GRACE_MILLISECONDS = 2000;
@@ -20,6 +22,7 @@ interface Lookup {
   num_uses: number;
   renewable: boolean;
   type: string;
+  namespace_path?: string;
 }
 
 export interface TokenInfo {
@@ -39,6 +42,11 @@ export interface TokenInfo {
 export const tokenInfo = new Store<TokenInfo | undefined>(undefined);
 
 session.subscribe(() => tokenInfo.set(undefined));
+
+/** Returns the token's policies in the page's namespace. A policy with the same name in another one is unrelated. */
+export function localPolicies(info: TokenInfo | undefined): string[] {
+  return info && homeNamespace() === pageNamespace ? info.policies : [];
+}
 
 /** When the expiry was noticed. In a hidden tab or after a sleep, that can be long after it passed. */
 let noticedAt: number | undefined;
@@ -87,8 +95,17 @@ export async function lookUpEntity(): Promise<string> {
   return (await lookUp())?.entity_id ?? "";
 }
 
-/** Verifies a token and starts a session with it. */
-export async function signIn(token: string): Promise<void> {
+/** Returns the namespace to open: `requested`, or the token's own if that is a descendant of it. */
+async function usableNamespace(token: string, home: string | undefined, requested: string): Promise<string> {
+  if (home !== undefined && isWithin(home, requested)) return home;
+  if ((await namespaceStatus(requested, token)) !== "inaccessible") return requested;
+
+  const advice = home === undefined ? "Enter the token's namespace." : `The token belongs to ${namespaceLabel(home)}.`;
+  throw new ApiError("invalid", `${describeInaccessible(requested)} ${advice}`);
+}
+
+/** Verifies a token and starts a session with it. `open` receives the namespace to show, before any view renders. */
+export async function signIn(token: string, requested: string, open: (namespace: string) => void): Promise<void> {
   if (!/^[\x21-\x7e]+$/.test(token))
     throw new ApiError("invalid", "A token consists of printable ASCII characters, without spaces.");
   const lookup = await orElse(lookUp(token), null, "unauthenticated");
@@ -105,8 +122,13 @@ export async function signIn(token: string): Promise<void> {
       "This token has a use limit, which the console would exhaust. Use a token without one.",
     );
   }
-  startSession(token);
+
+  const home = lookup && (lookup.namespace_path ?? ROOT);
+  const namespace = await usableNamespace(token, home, requested);
+
+  startSession(token, home ?? namespace);
   if (lookup) record(lookup);
+  open(namespace);
 }
 
 /** Renews the token by its TTL at creation. The server's default is the last increment, which can be tiny. */

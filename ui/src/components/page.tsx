@@ -1,6 +1,7 @@
 // The frame of a view: breadcrumbs, title, actions and CLI commands.
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { namespaceArgument, pageNamespace } from "../lib/namespace";
 import { Button } from "./controls";
 import { Dialog } from "./dialog";
 import { CliCommand } from "./values";
@@ -22,7 +23,7 @@ interface PageProps {
 export function Page({ title, crumbs, badges, description, actions, commands, children }: PageProps) {
   const [showCommands, setShowCommands] = useState(false);
   useEffect(() => {
-    document.title = `${title} · Tenure`;
+    document.title = [title, namespaceArgument(pageNamespace), "Tenure"].filter(Boolean).join(" · ");
     return () => void (document.title = "Tenure");
   }, [title]);
   return (

@@ -1,10 +1,11 @@
 // Keeps unsaved input through a seal or a new login. A draft is only ever in this tab's memory. It returns
-// only to the session or the entity that wrote it, and signing out erases it.
+// only to the session or the entity that wrote it, and signing out or switching namespaces erases it.
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { node } from "../api/node";
 import { session, signOuts } from "../api/session";
 import { lookUpEntity, tokenInfo } from "../api/token";
 import { backoffMilliseconds, sleep } from "./async";
+import { switchingTo } from "./router";
 import { Store } from "./store";
 
 /** `held` is set while no form has the draft open. */
@@ -45,6 +46,7 @@ async function checkAuthor(): Promise<void> {
 }
 
 signOuts.subscribe(erase);
+switchingTo.subscribe(erase);
 session.subscribe(() => void checkAuthor());
 tokenInfo.subscribe(() => {
   if (tokenInfo.value && !checkingAuthor.value) author = tokenInfo.value.entityId;

@@ -1,5 +1,6 @@
 // Maps URLs under /ui/ to views. A URL may contain names, but never a token or a secret value.
 import { useLayoutEffect } from "preact/hooks";
+import { namespaceArgument, namespaceOfUrl, pageNamespace } from "./namespace";
 import { Store, useStore } from "./store";
 
 const BASE = "/ui/";
@@ -22,7 +23,7 @@ function decode(text: string): string {
   }
 }
 
-function currentRoute(): Route {
+export function currentRoute(): Route {
   const [section = "", ...rest] = location.pathname.slice(BASE.length).split("/").map(decode);
   return { section, path: rest.join("/"), query: new URLSearchParams(location.search) };
 }
@@ -31,6 +32,9 @@ const route = new Store(currentRoute());
 let routeUrl = location.href;
 /** What leaving the view would lose. `question` is set for something that cannot be entered again. */
 const unsaved = new Set<{ question?: string }>();
+
+/** The URL in another namespace that the browser is loading. This page shows nothing meanwhile. */
+export const switchingTo = new Store<string | undefined>(undefined);
 
 export function useRoute(): Route {
   return useStore(route);
@@ -50,7 +54,14 @@ export function encodeQuery(query: Query): string {
 
 /** Returns the URL of a view, as in `href("secrets", "secret/app", { tab: "history" })`. */
 export function href(section: string, path = "", query: Query = {}): string {
-  return BASE + section + (path && `/${encodePath(path)}`) + encodeQuery(query);
+  return hrefIn(pageNamespace, section, path, query);
+}
+
+/** Returns the URL of a view in any namespace. */
+export function hrefIn(namespace: string, section: string, path = "", query: Query = {}): string {
+  const parameters = encodeQuery({ ...query, namespace: namespaceArgument(namespace) });
+
+  return BASE + section + (path && `/${encodePath(path)}`) + parameters;
 }
 
 function publish(): void {
@@ -58,7 +69,20 @@ function publish(): void {
   route.set(currentRoute());
 }
 
+function loadPage(url: string, replace = false): void {
+  unsaved.clear();
+  switchingTo.set(url);
+
+  if (replace) location.replace(url);
+  else location.assign(url);
+}
+
+/** Opens a view without asking. A view in another namespace gets a new page. */
 export function navigate(url: string, options: { replace?: boolean } = {}): void {
+  if (namespaceOfUrl(url) !== pageNamespace) return loadPage(url, options.replace);
+  // An action that finishes during a switch must not cancel it.
+  if (switchingTo.value) return;
+
   if (options.replace) history.replaceState(null, "", url);
   else history.pushState(null, "", url);
   publish();
@@ -87,8 +111,17 @@ export const mayLose = () => [...unsaved].every(({ question }) => question === u
 const mayLeave = () =>
   mayLose() && ([...unsaved].every(({ question }) => question) || confirm("Discard your unsaved changes?"));
 
+/** Opens a view, unless the user prefers to keep unsaved input. */
+export function follow(url: string): void {
+  if (mayLeave()) navigate(url);
+}
+
 addEventListener("beforeunload", (event) => unsaved.size > 0 && event.preventDefault());
-addEventListener("popstate", () => (mayLeave() ? publish() : history.pushState(null, "", routeUrl)));
+addEventListener("popstate", () => {
+  if (switchingTo.value || namespaceOfUrl(location.href) !== pageNamespace) location.reload();
+  else if (mayLeave()) publish();
+  else history.pushState(null, "", routeUrl);
+});
 
 // Plain <a href> elements navigate without a page load.
 addEventListener("click", (event) => {
@@ -97,5 +130,5 @@ addEventListener("click", (event) => {
   if (!link || modified || event.defaultPrevented || link.target || link.download) return;
   if (link.origin !== location.origin || !link.pathname.startsWith(BASE)) return;
   event.preventDefault();
-  if (link.href !== location.href && mayLeave()) navigate(link.href);
+  if (link.href !== location.href) follow(link.href);
 });

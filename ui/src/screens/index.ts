@@ -2,6 +2,7 @@
 import type { ComponentType } from "preact";
 import type { Capability } from "../api/capabilities";
 import type { IconName } from "../components/icon";
+import { ROOT } from "../lib/namespace";
 import type { Route } from "../lib/router";
 import { Cluster } from "./cluster";
 import { AuthMethods, Engines, Identity, Mfa, System, Tools } from "./generated";
@@ -18,6 +19,8 @@ export interface Screen {
   group: "Secrets" | "Access" | "System";
   icon: IconName;
   component: ComponentType<{ route: Route }>;
+  /** Set if the screen concerns the whole cluster. */
+  rootOnly?: boolean;
   /** The navigation shows the screen only if the token has one of these capabilities. */
   needs?: readonly (readonly [path: string, capability: Capability])[];
 }
@@ -59,7 +62,7 @@ export const SCREENS: readonly Screen[] = [
   },
 
   // System
-  { section: "cluster", title: "Cluster", group: "System", icon: "cluster", component: Cluster },
+  { section: "cluster", title: "Cluster", group: "System", icon: "cluster", component: Cluster, rootOnly: true },
   { section: "tools", title: "Tools", group: "System", icon: "lock", component: Tools },
   {
     section: "settings",
@@ -72,6 +75,16 @@ export const SCREENS: readonly Screen[] = [
       ["sys/quotas/lease-count/", "list"],
       ["sys/policies/password/", "list"],
       ["sys/audit", "read"],
+      ["sys/namespaces/", "list"],
     ],
   },
 ];
+
+export function screensIn(namespace: string): Screen[] {
+  return SCREENS.filter((screen) => namespace === ROOT || !screen.rootOnly);
+}
+
+/** Returns `section` if the namespace has that screen, or else the first screen's. */
+export function sectionIn(namespace: string, section: string): string {
+  return screensIn(namespace).some((screen) => screen.section === section) ? section : "secrets";
+}

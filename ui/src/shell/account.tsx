@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { useCan } from "../api/capabilities";
 import { write } from "../api/http";
-import { signOut } from "../api/session";
+import { homeNamespace, signOut } from "../api/session";
 import { refreshToken, renewToken, tokenInfo } from "../api/token";
 import { Badge, Button, SelectField } from "../components/controls";
 import { ConfirmDialog, Dialog } from "../components/dialog";
@@ -11,6 +11,7 @@ import { ErrorNotice, Notice } from "../components/states";
 import { CliCommand, Countdown, Facts } from "../components/values";
 import { cli } from "../lib/command";
 import { useAction, useInterval, useNow } from "../lib/hooks";
+import { namespaceArgument, namespaceLabel, pageNamespace } from "../lib/namespace";
 import { mayLose } from "../lib/router";
 import { useStore } from "../lib/store";
 import { EnrollmentDialog, SELF_ENROLL_PATH } from "../screens/mfa/enrollment";
@@ -31,6 +32,10 @@ function AccountDialog({ onClose }: { onClose: () => void }) {
   const renewal = useAction();
   const [revoking, setRevoking] = useState(false);
   const [enrolling, setEnrolling] = useState(false);
+  const home = homeNamespace();
+  const namespace = namespaceArgument(home);
+  const isHome = home === pageNamespace;
+
   if (enrolling) return <EnrollmentDialog onClose={onClose} />;
   if (revoking) {
     const revoke = () => write("auth/token/revoke-self").then(() => signOut("Your token was revoked."));
@@ -39,7 +44,7 @@ function AccountDialog({ onClose }: { onClose: () => void }) {
         title="Revoke your token?"
         action="Revoke and sign out"
         danger
-        command={cli("token revoke", { self: true })}
+        command={cli("token revoke", { namespace, self: true })}
         run={revoke}
         onClose={onClose}
       >
@@ -54,6 +59,7 @@ function AccountDialog({ onClose }: { onClose: () => void }) {
         <Facts
           facts={[
             ["Name", info.name],
+            ["Namespace", namespaceLabel(home)],
             [
               "Policies",
               <span class="row">
@@ -70,10 +76,11 @@ function AccountDialog({ onClose }: { onClose: () => void }) {
         <Notice>Your token's policies do not allow it to look itself up.</Notice>
       )}
       <SelectField label="Theme" value={currentTheme} options={THEMES} onInput={(value) => theme.set(value)} />
-      <CliCommand command={cli(renewable ? "token renew" : "token lookup")} />
+      <CliCommand command={cli(renewable ? "token renew" : "token lookup", { namespace })} />
+      {!isHome && info?.entityId && <p class="hint">To set up MFA, switch to your token's namespace.</p>}
       <ErrorNotice error={renewal.error} />
       <div class="row end">
-        {info?.entityId !== "" && can(SELF_ENROLL_PATH, "update") && (
+        {isHome && info?.entityId !== "" && can(SELF_ENROLL_PATH, "update") && (
           <Button onClick={() => setEnrolling(true)}>Set up MFA</Button>
         )}
         {!info?.batch && can("auth/token/revoke-self", "update") && (

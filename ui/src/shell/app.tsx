@@ -1,14 +1,19 @@
 // Chooses between the unseal page, the sign-in page and the signed-in console.
+import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
 import { networkError } from "../api/errors";
 import { node, refreshNode } from "../api/node";
-import { session } from "../api/session";
+import { homeNamespace, session } from "../api/session";
 import { refreshToken, tokenInfo } from "../api/token";
+import { Button } from "../components/controls";
 import { ErrorState, Loading } from "../components/states";
 import { Toasts } from "../components/toast";
 import { checkingAuthor } from "../lib/drafts";
 import { useInterval } from "../lib/hooks";
+import { MALFORMED, NAMESPACE_SYNTAX, pageNamespace } from "../lib/namespace";
+import { hrefIn, switchingTo } from "../lib/router";
 import { useStore } from "../lib/store";
+import { EntryFrame } from "../screens/entry/frame";
 import { Sealed } from "../screens/entry/sealed";
 import { SignIn } from "../screens/entry/sign-in";
 import { Layout } from "./layout";
@@ -38,7 +43,32 @@ function Content() {
   );
 }
 
+function MalformedLink(): ComponentChildren {
+  return (
+    <EntryFrame title="This link has an invalid namespace">
+      <p>{NAMESPACE_SYNTAX}</p>
+      <Button href={hrefIn(homeNamespace(), "secrets")}>Open the console</Button>
+    </EntryFrame>
+  );
+}
+
+/** The link helps if the browser stops loading the new page. */
+function Switching({ url }: { url: string }): ComponentChildren {
+  return (
+    <main class="entry">
+      <Loading label="Switching namespace" />
+      <Button variant="quiet" href={url}>
+        Continue
+      </Button>
+    </main>
+  );
+}
+
 export function App() {
+  const url = useStore(switchingTo);
+  if (url) return <Switching url={url} />;
+  if (pageNamespace === MALFORMED) return <MalformedLink />;
+
   return (
     <>
       <Content />

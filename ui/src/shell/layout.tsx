@@ -4,19 +4,25 @@ import { useEffect, useErrorBoundary, useLayoutEffect, useRef, useState } from "
 import { useCan } from "../api/capabilities";
 import { toApiError } from "../api/errors";
 import { node } from "../api/node";
+import { homeNamespace } from "../api/session";
 import { Button } from "../components/controls";
 import { Icon } from "../components/icon";
 import { Page } from "../components/page";
 import { SnapshotNotice } from "../components/snapshot-notice";
 import { Empty, ErrorState, Notice } from "../components/states";
-import { href, navigate, useRoute } from "../lib/router";
+import { pageNamespace, ROOT } from "../lib/namespace";
+import { href, hrefIn, navigate, type Route, useRoute } from "../lib/router";
 import { useStore } from "../lib/store";
-import { SCREENS } from "../screens";
+import { SCREENS, screensIn } from "../screens";
 import { Account, ExpiryWarning } from "./account";
+import { NamespaceGate } from "./namespace-gate";
+import { NamespaceSwitcher } from "./namespace-switcher";
 
 function Navigation({ section }: { section: string }) {
   const can = useCan(SCREENS.flatMap((screen) => screen.needs?.map(([path]) => path) ?? []));
-  const shown = SCREENS.filter((screen) => screen.needs?.some(([path, capability]) => can(path, capability)) ?? true);
+  const shown = screensIn(pageNamespace).filter(
+    (screen) => screen.needs?.some(([path, capability]) => can(path, capability)) ?? true,
+  );
   return (
     <nav aria-label="Main">
       {shown.map((screen, index) => (
@@ -38,6 +44,27 @@ function Boundary({ children }: { children: ComponentChildren }) {
   return <>{error ? <ErrorState error={toApiError(error)} retry={reset} /> : children}</>;
 }
 
+function CurrentScreen({ route }: { route: Route }): ComponentChildren {
+  const screen = SCREENS.find((each) => each.section === route.section);
+  if (!screen)
+    return (
+      <Page title="Page not found">
+        <Empty title="The console has no page at this address" />
+      </Page>
+    );
+
+  if (screen.rootOnly && pageNamespace !== ROOT)
+    return (
+      <Page title={screen.title}>
+        <Empty icon={screen.icon} title="This page is available only in the root namespace">
+          {homeNamespace() === ROOT && <Button href={hrefIn(ROOT, screen.section)}>Open it in the root</Button>}
+        </Empty>
+      </Page>
+    );
+
+  return <screen.component route={route} />;
+}
+
 function focusSearch(event: KeyboardEvent): void {
   const typing = event.target instanceof Element && event.target.closest("input, textarea, select, dialog");
   const search = document.querySelector<HTMLElement>("main input[type=search]");
@@ -57,11 +84,11 @@ export function Layout() {
   }, []);
   useLayoutEffect(() => {
     // "vault" starts the URLs of Vault's console, which may be bookmarked.
-    if (route.section === "" || route.section === "vault") navigate(href("secrets"), { replace: true });
+    if (route.section === "" || route.section === "vault")
+      navigate(hrefIn(pageNamespace || homeNamespace(), "secrets"), { replace: true });
     if (!main.current?.contains(document.activeElement)) main.current?.focus();
   }, [route.section, route.path]);
   useLayoutEffect(() => setMenuOpen(false), [route]);
-  const Screen = SCREENS.find((screen) => screen.section === route.section)?.component;
   return (
     <div class="layout">
       <button type="button" class="skip button" onClick={() => main.current?.focus()}>
@@ -81,6 +108,7 @@ export function Layout() {
             onClick={() => setMenuOpen(!menuOpen)}
           />
         </div>
+        <NamespaceSwitcher />
         <Navigation section={route.section} />
         <Account />
       </aside>
@@ -90,15 +118,11 @@ export function Layout() {
           <Notice tone="warning">This node is not responding. The console reconnects when it is back.</Notice>
         )}
         <ExpiryWarning />
-        <Boundary key={route.section}>
-          {Screen ? (
-            <Screen route={route} />
-          ) : (
-            <Page title="Page not found">
-              <Empty title="The console has no page at this address" />
-            </Page>
-          )}
-        </Boundary>
+        <NamespaceGate>
+          <Boundary key={route.section}>
+            <CurrentScreen route={route} />
+          </Boundary>
+        </NamespaceGate>
       </main>
     </div>
   );

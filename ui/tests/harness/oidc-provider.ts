@@ -16,8 +16,10 @@ export async function startProvider(): Promise<{ url: string; close: () => void 
   function consentPage(query: URLSearchParams): string {
     const code = randomUUID();
     logins.set(code, query);
+    const redirectUri = query.get("redirect_uri") ?? "";
+    const separator = redirectUri.includes("?") ? "&" : "?";
     const back = (result: object) =>
-      `${query.get("redirect_uri")}?${new URLSearchParams({ state: query.get("state") ?? "", ...result }).toString()}`;
+      `${redirectUri}${separator}${new URLSearchParams({ state: query.get("state") ?? "", ...result }).toString()}`;
     return `<a href="${back({ code })}">Approve</a> <a href="${back({ error: "access_denied", error_description: MARKUP })}">Deny</a>`;
   }
 

@@ -7,7 +7,7 @@ import { committedScript, control, field, inspect, newProfile } from "./browser"
 import { Cluster, type Node } from "./servers";
 
 export const MEMBER_PASSWORD = "correct horse";
-const ADMIN_POLICY = `path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "scan", "sudo"] }`;
+export const ADMIN_POLICY = `path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "scan", "sudo"] }`;
 const MEMBER_POLICY = `
   path "secret/data/team/*" { capabilities = ["read"] }
   path "secret/metadata/team/*" { capabilities = ["read", "list"] }`;
@@ -42,7 +42,8 @@ export class Context {
 
   constructor(
     private readonly browser: Browser,
-    readonly cluster: Cluster,
+    /** A test can replace this with a server of its own. */
+    public cluster: Cluster,
     /** `admin` has every capability without being root. `member` can only read secret/team/. */
     readonly tokens: { admin: string; member: string },
   ) {

@@ -7,6 +7,7 @@ import { ErrorNotice, Notice } from "../../components/states";
 import { CliCommand } from "../../components/values";
 import { cli } from "../../lib/command";
 import { useAction } from "../../lib/hooks";
+import { ROOT } from "../../lib/namespace";
 import { EntryFrame } from "./frame";
 
 function UnsealForm({ seal }: { seal: SealStatus }) {
@@ -15,7 +16,7 @@ function UnsealForm({ seal }: { seal: SealStatus }) {
   const submit = (body: object) =>
     action.run(async () => {
       setShare("");
-      await write("sys/unseal", body, { token: "" }).finally(refreshNode);
+      await write("sys/unseal", body, { token: "", namespace: ROOT }).finally(refreshNode);
     });
   return (
     <Form onSubmit={() => submit({ key: share.trim(), migrate: seal.migration })}>
@@ -36,7 +37,9 @@ function UnsealForm({ seal }: { seal: SealStatus }) {
         </Button>
         {seal.progress > 0 && <Button onClick={() => submit({ reset: true })}>Start over</Button>}
       </div>
-      <CliCommand command={cli("operator unseal", { address: location.origin, migrate: seal.migration })} />
+      <CliCommand
+        command={cli("operator unseal", { namespace: ROOT, address: location.origin, migrate: seal.migration })}
+      />
     </Form>
   );
 }
@@ -51,7 +54,7 @@ export function Sealed({ seal }: { seal: SealStatus }) {
           To start a new cluster, initialize exactly one node. The command prints the key shares and the root token only
           once.
         </p>
-        <CliCommand label="Start a new cluster" command={cli("operator init", { address })} />
+        <CliCommand label="Start a new cluster" command={cli("operator init", { namespace: ROOT, address })} />
         <p>
           To add this node to a cluster, configure <code>retry_join</code>.{" "}
           {automatic
@@ -75,7 +78,7 @@ export function Sealed({ seal }: { seal: SealStatus }) {
             It unseals by itself with its <code>{seal.type}</code> seal. If it stays sealed, check its log, and that it
             can reach the seal's key.
           </p>
-          <CliCommand label="Show the node's problems" command={cli("status", { address })} />
+          <CliCommand label="Show the node's problems" command={cli("status", { namespace: ROOT, address })} />
         </>
       ) : (
         <>

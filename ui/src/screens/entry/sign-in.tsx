@@ -1,8 +1,8 @@
 // Signs in with a token, a password or an OIDC provider. The URL stays that of the requested view.
-import { useLayoutEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { ApiError } from "../../api/errors";
 import { type Envelope, write } from "../../api/http";
-import { type Mount, visibleMounts } from "../../api/mounts";
+import type { Mount } from "../../api/mounts";
 import { node } from "../../api/node";
 import { signIn } from "../../api/token";
 import { Button, Form, Segments, TextField } from "../../components/controls";
@@ -10,13 +10,15 @@ import { ErrorNotice, Loading } from "../../components/states";
 import { CliCommand } from "../../components/values";
 import { cli } from "../../lib/command";
 import { hasHeldDrafts } from "../../lib/drafts";
-import { type Action, useAction, useLoad } from "../../lib/hooks";
-import { href } from "../../lib/router";
+import { type Action, useAction } from "../../lib/hooks";
+import { namespaceArgument, pageNamespace } from "../../lib/namespace";
+import { hrefIn, navigate } from "../../lib/router";
 import { useStore } from "../../lib/store";
 import { MfaPrompt } from "../mfa/prompt";
 import type { MfaRequirement } from "../mfa/requirement";
 import { EntryFrame } from "./frame";
 import { startOidcLogin, takeOidcCallback } from "./oidc";
+import { landingUrl, type LoginTarget, useAdvertised, useLoginTarget } from "./target";
 
 const METHODS = [
   ["token", "Token"],
@@ -29,36 +31,60 @@ type Method = (typeof METHODS)[number][0];
 const serves = (mount: Mount, method: Method) => mount.type === method || (mount.type === "jwt" && method === "oidc");
 const trimSlashes = (path: string) => path.trim().replace(/^\/+|\/+$/g, "");
 
-async function acceptToken(token: string | undefined): Promise<void> {
+function openNamespace(namespace: string): void {
+  if (namespace !== pageNamespace) navigate(landingUrl(namespace), { replace: true });
+}
+
+function mayOpen({ destination }: LoginTarget): boolean {
+  return (
+    destination === pageNamespace ||
+    !hasHeldDrafts.value ||
+    confirm("Opening another namespace discards your unsaved changes. Continue?")
+  );
+}
+
+async function acceptToken(token: string | undefined, target: LoginTarget): Promise<void> {
   if (!token) throw new ApiError("invalid", "The login returned no token.");
-  await signIn(token);
+  await signIn(token, target.destination, openNamespace);
 }
 
 interface MethodFormProps {
   method: Method;
+  /** Undefined while the namespace is malformed. */
+  target?: LoginTarget;
   mounts: Mount[];
   action: Action;
   /** Renders nothing, but keeps the name and the mount path for another attempt. */
   hidden: boolean;
-  finishLogin: (login: Promise<Envelope>) => Promise<void>;
+  finishLogin: (login: Promise<Envelope>, target: LoginTarget) => Promise<void>;
 }
 
-function MethodForm({ method, mounts, action, hidden, finishLogin }: MethodFormProps) {
-  const [path, setPath] = useState(trimSlashes(mounts[0]?.path ?? method));
+function MethodForm({ method, target, mounts, action, hidden, finishLogin }: MethodFormProps) {
+  const [typedPath, setPath] = useState<string>();
   const [name, setName] = useState("");
   const [secret, setSecret] = useState("");
+  const path = typedPath ?? trimSlashes(mounts[0]?.path ?? method);
   const mount = trimSlashes(path);
+
   const submit = async () => {
-    if (method === "token") return signIn(secret.trim());
+    if (!target) throw new ApiError("invalid", "Correct the namespace.");
+    if (!mayOpen(target)) return;
+    if (method === "token") return signIn(secret.trim(), target.destination, openNamespace);
+
     try {
       await (method === "oidc"
-        ? startOidcLogin(mount, name)
-        : finishLogin(write(`auth/${mount}/login/${name}`, { password: secret })));
+        ? startOidcLogin(target, mount, name)
+        : finishLogin(
+            write(`auth/${mount}/login/${name}`, { password: secret }, { namespace: target.namespace }),
+            target,
+          ));
       setSecret("");
     } catch (error) {
       // Without a token, the server does not disclose whether a path exists.
       const unknownPath = error instanceof ApiError && ["denied", "unauthenticated", "not-found"].includes(error.kind);
-      throw unknownPath ? new ApiError("invalid", `${error.message}\nCheck the mount path, auth/${mount}/.`) : error;
+      throw unknownPath
+        ? new ApiError("invalid", `${error.message}\nCheck the mount path, auth/${mount}/, and the namespace.`)
+        : error;
     }
   };
 
@@ -68,11 +94,17 @@ function MethodForm({ method, mounts, action, hidden, finishLogin }: MethodFormP
   // Leaving the page for the provider would lose the drafts. This tab gets the session of the new one.
   if (hasDrafts && method === "oidc")
     return (
-      <a class="button primary" href={href("secrets")} target="_blank" rel="noopener">
+      <a
+        class="button primary"
+        href={hrefIn(target?.namespace ?? pageNamespace, "secrets")}
+        target="_blank"
+        rel="noopener"
+      >
         Sign in from a new tab
       </a>
     );
   const parameters = name === "" ? [] : [`${method === "oidc" ? "role" : "username"}=${name}`];
+  const flags = method === "token" ? {} : { method, path: mount !== method && mount };
   return (
     <Form onSubmit={() => action.run(submit)}>
       {method === "token" && (
@@ -108,71 +140,86 @@ function MethodForm({ method, mounts, action, hidden, finishLogin }: MethodFormP
       <Button submit variant="primary" busy={action.busy}>
         {method === "oidc" ? "Continue to your provider" : "Sign in"}
       </Button>
-      <CliCommand
-        command={
-          method === "token" ? cli("login") : cli("login", { method, path: mount !== method && mount }, ...parameters)
-        }
-      />
+      {target && (
+        <CliCommand
+          command={cli("login", { namespace: namespaceArgument(target.namespace), ...flags }, ...parameters)}
+        />
+      )}
     </Form>
   );
 }
 
 export function SignIn() {
-  const advertised = useLoad(
-    (signal) =>
-      visibleMounts(signal).then(
-        ({ auth }) => auth,
-        () => [],
-      ),
-    [],
-  ).data;
+  const { target, fields } = useLoginTarget();
+  const advertised = useAdvertised(target?.namespace);
+  const credentials = useRef<HTMLDivElement>(null);
   const isSnapshot = useStore(node).seal?.snapshot_time !== undefined;
   const [chosen, setChosen] = useState<Method>();
-  const [requirement, setRequirement] = useState<MfaRequirement>();
+  // The fields can change during a login, so its second step keeps the target of the first.
+  const [challenge, setChallenge] = useState<{ requirement: MfaRequirement; target: LoginTarget }>();
   const action = useAction();
 
-  const finishLogin = async (login: Promise<Envelope>): Promise<void> => {
+  const finishLogin = async (login: Promise<Envelope>, target: LoginTarget): Promise<void> => {
     const { auth } = await login;
-    if (auth?.mfa_requirement) setRequirement(auth.mfa_requirement as MfaRequirement);
-    else await acceptToken(auth?.client_token);
+    if (auth?.mfa_requirement) setChallenge({ requirement: auth.mfa_requirement as MfaRequirement, target });
+    else await acceptToken(auth?.client_token, target);
   };
 
   const abortMfa = (error?: ApiError): void => {
-    setRequirement(undefined);
+    setChallenge(undefined);
     if (error) action.run(() => Promise.reject(error));
   };
 
   useLayoutEffect(() => {
     const login = takeOidcCallback();
-    if (!login) return;
+    if (!login || !target) return;
     setChosen("oidc");
-    action.run(() => finishLogin(login));
+    action.run(() => finishLogin(login, target));
   }, []);
   const preferred = (["oidc", "ldap", "userpass"] as const).find((each) =>
-    advertised?.some((mount) => serves(mount, each)),
+    advertised?.mounts.some((mount) => serves(mount, each)),
   );
   const method = chosen ?? preferred ?? "token";
   const choose = (value: Method) => {
     setChosen(value);
     action.run(() => Promise.resolve()); // Clears the previous method's error.
   };
+  const mounts = advertised && advertised.namespace === target?.namespace ? advertised.mounts : [];
+
   return (
-    <EntryFrame title={requirement ? "Verify your sign-in" : "Sign in"}>
+    <EntryFrame title={challenge ? "Verify your sign-in" : "Sign in"}>
       {advertised ? (
         <>
-          {requirement ? (
-            <MfaPrompt requirement={requirement} onToken={acceptToken} onAbort={abortMfa} />
+          {challenge ? (
+            <MfaPrompt
+              requirement={challenge.requirement}
+              namespace={challenge.target.namespace}
+              onToken={(token) => acceptToken(token, challenge.target)}
+              onAbort={abortMfa}
+            />
           ) : (
-            !isSnapshot && <Segments label="Sign-in method" value={method} options={METHODS} onInput={choose} />
+            <>
+              <Form onSubmit={() => credentials.current?.querySelector("form")?.requestSubmit()}>{fields}</Form>
+              {!isSnapshot && <Segments label="Sign-in method" value={method} options={METHODS} onInput={choose} />}
+            </>
           )}
-          <MethodForm
-            key={method}
-            method={method}
-            mounts={advertised.filter((mount) => serves(mount, method))}
-            action={action}
-            hidden={requirement !== undefined}
-            finishLogin={finishLogin}
-          />
+          {/* Typing selects the method, so that a namespace's preferred one cannot replace the form. */}
+          <div
+            ref={credentials}
+            class={challenge ? "" : "stack"}
+            hidden={challenge !== undefined}
+            onInput={() => setChosen(method)}
+          >
+            <MethodForm
+              key={method}
+              method={method}
+              target={target}
+              mounts={mounts.filter((mount) => serves(mount, method))}
+              action={action}
+              hidden={challenge !== undefined}
+              finishLogin={finishLogin}
+            />
+          </div>
         </>
       ) : (
         <Loading />

@@ -79,7 +79,11 @@ function SectionView({
       ))}
     </>
   );
-  return <>{tab.frame(content, settings.map(({ path }) => cli("read", {}, backend.prefix + path)).join("\n"))}</>;
+  const commands = settings
+    .filter(({ path }) => backend.find("GET", path))
+    .map(({ path }) => cli("read", {}, backend.prefix + path));
+
+  return <>{tab.frame(content, commands.join("\n") || undefined)}</>;
 }
 
 interface Props {

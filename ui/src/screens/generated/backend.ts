@@ -2,7 +2,12 @@ import { ApiError } from "../../api/errors";
 import { request } from "../../api/http";
 import { ANY } from "../../api/rules";
 import { session } from "../../api/session";
+import { pageNamespace, ROOT } from "../../lib/namespace";
 import { type MountType, type OpenApi, type Operation, operations } from "./openapi";
+
+/** The endpoints that concern the whole cluster. A namespace's document lists them, but the server rejects them. */
+const ROOT_ONLY =
+  /^sys\/(audit|cluster-version|config\/auditing|expiration|generate-root|ha-status|init|key-status|metrics|quotas|recovery-unseal|rekey|rotate|(un)?seal$|step-down|storage|version-history)/;
 
 let cached: OpenApi | undefined;
 session.subscribe(() => (cached = undefined));
@@ -26,7 +31,11 @@ export class Backend {
         signal,
       });
     }
-    return new Backend(prefix, operations(cached, documented), cached["x-tenure-mount-types"] ?? []);
+
+    const offered = operations(cached, documented).filter(
+      ({ template }) => pageNamespace === ROOT || !ROOT_ONLY.test(prefix + template),
+    );
+    return new Backend(prefix, offered, cached["x-tenure-mount-types"] ?? []);
   }
 
   find(method: Operation["method"], shape: string): Operation | undefined {

@@ -7,9 +7,10 @@ import { Badge, Button, Tabs } from "../../components/controls";
 import { ConfirmDialog } from "../../components/dialog";
 import { Help } from "../../components/help";
 import { Card, Page } from "../../components/page";
-import { Async, Empty, Loading } from "../../components/states";
+import { Async, Empty, Loading, Notice } from "../../components/states";
 import { toast } from "../../components/toast";
 import { useLoad } from "../../lib/hooks";
+import { pageNamespace } from "../../lib/namespace";
 import { navigate } from "../../lib/router";
 import { toEnforcement } from "../mfa/coverage";
 import { CoverageCard } from "../mfa/coverage-view";
@@ -72,6 +73,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   const [revoking, setRevoking] = useState(false);
   const [enrolling, setEnrolling] = useState(false);
   const entityId = collection.people === "entities" && lastRead ? plainText(lastRead.id) : undefined;
+  const isInherited = collection.mfa === "methods" && (lastRead?.namespace_path ?? pageNamespace) !== pageNamespace;
 
   const tasks = (collection.itemTasks ?? []).filter(
     (task) => allowed(callOf(backend, task, name)) && applies(task, lastRead),
@@ -90,6 +92,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
     if (!data) return <Empty icon="lock" title={`Your token cannot read this ${collection.noun}`} />;
     return (
       <>
+        {isInherited && <Notice>This method belongs to an ancestor namespace, and can be changed only there.</Notice>}
         <Card flush>
           <SettingsView
             data={data}
@@ -102,7 +105,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
       </>
     );
   };
-  const actions = !editing && !task && stored.data !== undefined && (
+  const actions = !editing && !task && !isInherited && stored.data !== undefined && (
     <>
       {entityId && <ManageMfaButton onClick={() => setEnrolling(true)} />}
       {entityId && <RevokeEntityButton label="Revoke tokens" onClick={() => setRevoking(true)} />}

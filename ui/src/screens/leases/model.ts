@@ -137,7 +137,10 @@ export function buildTree(rows: Iterable<Lease>): LeaseNode[] {
       if (!lease.ending) directory.count += 1;
       parent = directory;
     }
-    parent.children.push({ path: lease.id, name: lease.id.slice(parent.path.length), lease, children: [], count: 0 });
+
+    // All leases of a namespace end with its ID.
+    const name = lease.id.slice(parent.path.length).replace(/\.[\da-f]{32}$/, "");
+    parent.children.push({ path: lease.id, name, lease, children: [], count: 0 });
   }
   return arrange(root.children);
 }

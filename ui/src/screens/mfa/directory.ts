@@ -1,8 +1,9 @@
 // Reads the identities that an enforcement depends on. Whatever cannot be read is reported, never taken as empty.
 import { orElse } from "../../api/errors";
-import { read } from "../../api/http";
+import { read, request } from "../../api/http";
 import type { Mount } from "../../api/mounts";
 import { listInPages } from "../../api/pages";
+import { homeNamespace } from "../../api/session";
 import { mapLimited } from "../../lib/async";
 import { plural } from "../../lib/format";
 import { coversMount, type Directory, type Enforcement, type Entity, type Login } from "./coverage";
@@ -54,6 +55,7 @@ export class LoadedDirectory implements Directory {
       );
 
     await directory.readMounts();
+    await directory.checkDescendants();
     await directory.readGroups();
     await directory.readEntities();
     await directory.checkListFilters();
@@ -102,6 +104,18 @@ export class LoadedDirectory implements Directory {
 
     const machines = covered.filter(({ type }) => MACHINE_TYPES.includes(type));
     if (machines.length > 0) this.gaps.push(`Services that log in at ${pathsOf(machines)} also need a code.`);
+  }
+
+  /** Of all targets, only auth method types apply in descendant namespaces. */
+  private async checkDescendants(): Promise<void> {
+    if (this.enforcement.auth_method_types.length === 0) return;
+
+    const listing = request<{ has_namespaces?: boolean }>("GET", "sys/mounts", { signal: this.signal });
+    const mounts = await orElse(listing, undefined, "denied");
+    const gap = "Auth method types also cover the users of descendant namespaces, who are not listed.";
+
+    if (!mounts) this.gaps.push(`${gap} Your token cannot read sys/mounts to check whether there are any.`);
+    else if (mounts.has_namespaces) this.gaps.push(gap);
   }
 
   private async readUsers({ path, type, accessor = "" }: Mount): Promise<void> {
@@ -178,7 +192,7 @@ export class LoadedDirectory implements Directory {
     if (names.has("root")) return;
 
     await mapLimited([...names], CONCURRENT_READS, async (name) => {
-      const request = read<{ policy: string }>(`sys/policies/acl/${name}`, { signal });
+      const request = read<{ policy: string }>(`sys/policies/acl/${name}`, { signal, namespace: homeNamespace() });
       const stored = await orElse(request, undefined, "denied", "not-found");
       if (!stored?.policy.includes("list_scan_response_keys_filter_path")) return;
 

@@ -1,6 +1,7 @@
 // Lists MFA methods by name.
 import { ApiError, orElse } from "../../api/errors";
 import { list } from "../../api/http";
+import { namespaceLabel, pageNamespace } from "../../lib/namespace";
 
 export const METHODS_PATH = "identity/mfa/method/totp/";
 
@@ -8,12 +9,19 @@ export type MethodOption = readonly [id: string, label: string];
 
 /** Returns the ID and label of each method, or null if the token may not list them. */
 export async function loadMethods(signal?: AbortSignal): Promise<MethodOption[] | null> {
-  const listing = await orElse(list<{ name?: string; issuer?: string }>(METHODS_PATH, { signal }), null, "denied");
+  const listing = await orElse(
+    list<{ name?: string; issuer?: string; namespace_path?: string }>(METHODS_PATH, { signal }),
+    null,
+    "denied",
+  );
   if (!listing) return null;
 
   const options = listing.keys.map((id): MethodOption => {
     const info = listing.key_info?.[id];
-    return [id, info?.name || `${info?.issuer ?? "TOTP"} (${id})`];
+    const label = info?.name || `${info?.issuer ?? "TOTP"} (${id})`;
+    const owner = info?.namespace_path ?? pageNamespace;
+
+    return [id, owner === pageNamespace ? label : `${label} (from ${namespaceLabel(owner)})`];
   });
 
   return options.sort(([, a], [, b]) => a.localeCompare(b));

@@ -2,11 +2,12 @@
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { ApiError, toApiError } from "../../api/errors";
-import { client } from "../../api/grpc";
+import { client, inNamespace } from "../../api/grpc";
 import { Button, Form, SelectField, TextField } from "../../components/controls";
 import { ErrorNotice, Notice } from "../../components/states";
 import { AuthService } from "../../gen/tenure/v1/auth_pb";
 import { useAction } from "../../lib/hooks";
+import { namespaceLabel, ROOT } from "../../lib/namespace";
 import {
   chosenMethods,
   constraintsToPrompt,
@@ -17,14 +18,23 @@ import {
 
 interface Props {
   requirement: MfaRequirement;
+  /** The namespace of the login. */
+  namespace: string;
   onToken: (token: string | undefined) => Promise<void>;
   /** Abandons the login. There is no error if the user canceled it. */
   onAbort: (error?: ApiError) => void;
 }
 
 /** Returns the login's token. Unlike HTTP, gRPC-Web reports the reason of a failure. */
-async function validate(requirement: MfaRequirement, codes: Record<string, string>): Promise<string | undefined> {
-  const { auth } = await client(AuthService).validateMfa({ mfaRequestId: requirement.mfa_request_id, codes });
+async function validate(
+  requirement: MfaRequirement,
+  namespace: string,
+  codes: Record<string, string>,
+): Promise<string | undefined> {
+  const { auth } = await client(AuthService).validateMfa(
+    { mfaRequestId: requirement.mfa_request_id, codes },
+    inNamespace(namespace),
+  );
 
   return auth?.clientToken;
 }
@@ -35,7 +45,7 @@ function explain(error: ApiError): ApiError {
   return new ApiError(error.kind, "This sign-in has expired or is no longer valid. Sign in again.");
 }
 
-function CodeForm({ requirement, onToken, onAbort }: Props): ComponentChildren {
+function CodeForm({ requirement, namespace, onToken, onAbort }: Props): ComponentChildren {
   const [choices, setChoices] = useState(new Map<string, string>());
   const [codes, setCodes] = useState<Record<string, string>>({});
   const action = useAction();
@@ -53,7 +63,7 @@ function CodeForm({ requirement, onToken, onAbort }: Props): ComponentChildren {
     const entered = methods.map(({ id }) => [id, (codes[id] ?? "").replace(/\s/g, "")] as const);
 
     try {
-      await onToken(await validate(requirement, Object.fromEntries(entered)));
+      await onToken(await validate(requirement, namespace, Object.fromEntries(entered)));
     } catch (cause) {
       const error = toApiError(cause);
       if (error.transient) throw error;
@@ -66,6 +76,11 @@ function CodeForm({ requirement, onToken, onAbort }: Props): ComponentChildren {
 
   return (
     <Form onSubmit={() => action.run(submit)}>
+      {namespace !== ROOT && (
+        <p>
+          You are signing in to <strong>{namespaceLabel(namespace)}</strong>.
+        </p>
+      )}
       <p class="muted">Enter the current {methods.length > 1 ? "codes" : "code"} from your authenticator app.</p>
       {constraints
         .filter((constraint) => constraint.methods.length > 1)

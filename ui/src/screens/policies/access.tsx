@@ -1,6 +1,7 @@
 // Explains why a token may or may not use a path, and lists the caller's own rules.
 import { useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
+import { policyScope } from "../../api/session";
 import { TextField } from "../../components/controls";
 import { Card } from "../../components/page";
 import { Async, Empty, ErrorNotice } from "../../components/states";
@@ -8,18 +9,20 @@ import { Table } from "../../components/table";
 import { CliCommand } from "../../components/values";
 import { cli } from "../../lib/command";
 import { useLoad } from "../../lib/hooks";
+import { namespaceArgument, namespaceLabel, pageNamespace } from "../../lib/namespace";
 import { setQuery } from "../../lib/router";
 import { checkAccessor } from "../tokens/pasted";
 import { Capabilities, Decisions } from "./decisions";
-import { explainAccess, policies, splitPaths } from "./model";
+import { explainAccess, loadOwnRules, splitPaths } from "./model";
 import { useLoadWhileTyping } from "./typing";
 
 const ACCESSOR_PATH = "sys/capabilities-accessor";
 
 function OwnRules() {
-  const state = useLoad((signal) => policies.getEffectiveRules({}, { signal }), []);
+  const state = useLoad(loadOwnRules, []);
+  const { namespace, prefix } = policyScope();
   return (
-    <Card title="Your token's rules" flush>
+    <Card title={`Your token's rules${prefix && `, relative to ${namespaceLabel(namespace)}`}`} flush>
       <Async state={state}>
         {({ root, rules }) => (
           <Table
@@ -59,12 +62,15 @@ export function Access({ query }: { query: URLSearchParams }) {
       if (paths.length === 0) return { entries: [] };
       if (accessor) checkAccessor(accessor);
 
-      const entries = await explainAccess(paths, accessor, signal);
+      const { namespace, prefix } = accessor ? { namespace: pageNamespace, prefix: "" } : policyScope();
+      const tested = prefix ? paths.map((path) => prefix + path.replace(/^\/+/, "")) : paths;
+      const entries = await explainAccess(tested, accessor, namespace, signal);
       if (!signal.aborted) setQuery({ accessor, paths: paths.filter((path) => path.includes("/")).join("\n") });
       // The command takes a first argument without a slash, or with a leading "@", for a token.
-      const operands = paths.map((path) => (/^[^@].*\//.test(path) ? path : `/${path}`));
+      const operands = tested.map((path) => (/^[^@].*\//.test(path) ? path : `/${path}`));
       const explain = entries.some((entry) => entry.rule?.policies.length);
-      return { entries, command: cli("token capabilities", { accessor, explain }, ...operands) };
+      const flags = { namespace: namespaceArgument(namespace), accessor, explain };
+      return { entries, command: cli("token capabilities", flags, ...operands) };
     },
     [paths.join("\n"), typed],
   );

@@ -2,7 +2,7 @@
 import { useId, useRef, useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
 import { ApiError, orElse } from "../../api/errors";
-import { tokenInfo } from "../../api/token";
+import { localPolicies, tokenInfo } from "../../api/token";
 import { Changes } from "../../components/changes";
 import { Badge, Button, Checkbox, TextField } from "../../components/controls";
 import { ConfirmDialog } from "../../components/dialog";
@@ -68,7 +68,7 @@ async function findConflict(name: string, saved: Draft | undefined): Promise<Con
 
 /** Returns whether the change may take away the user's own permission to edit this policy. */
 async function mayLockOut(draft: Draft, saved: Draft | undefined): Promise<boolean> {
-  const held = tokenInfo.value?.policies ?? [];
+  const held = localPolicies(tokenInfo.value);
   if (!saved || !held.includes(saved.name) || held.includes("root")) return false;
   const decide = async (version: Draft) =>
     (await orElse(policies.checkPolicy({ ...version, paths: [policyPath(saved.name)] }), undefined, "denied"))

@@ -1,7 +1,8 @@
 // The policies screen: the list and the access tester at /ui/policies, and the editor at /ui/policies/<name>.
 import { useCan } from "../../api/capabilities";
 import { orElse } from "../../api/errors";
-import { tokenInfo } from "../../api/token";
+import { homeNamespace } from "../../api/session";
+import { localPolicies, tokenInfo } from "../../api/token";
 import { Badge, Button, SearchBox, Tabs } from "../../components/controls";
 import { Icon } from "../../components/icon";
 import { Page } from "../../components/page";
@@ -10,6 +11,7 @@ import { Table } from "../../components/table";
 import { cli } from "../../lib/command";
 import { plural } from "../../lib/format";
 import { useLoad } from "../../lib/hooks";
+import { namespaceArgument } from "../../lib/namespace";
 import { href, type Route } from "../../lib/router";
 import { useSearch } from "../../lib/search";
 import { useStore } from "../../lib/store";
@@ -21,7 +23,7 @@ import "./policies.css";
 function PolicyList() {
   const state = useLoad(listPolicies, []);
   const { search, setSearch, matches } = useSearch(state.data ?? [], String);
-  const own = useStore(tokenInfo)?.policies ?? [];
+  const own = localPolicies(useStore(tokenInfo));
   const notes = (name: string) => (
     <>
       {(FIXED_POLICIES.includes(name) || name === "default") && <Badge>Built in</Badge>}
@@ -88,7 +90,10 @@ export function Policies({ route: { path, query } }: { route: Route }) {
       description="Only the most specific rule for a path applies. Anything that is not granted is denied."
       commands={[
         showsList && ["List the policies", cli("policy list")],
-        !showsList && ["Print your token's rules", cli("read", {}, "sys/internal/ui/resultant-acl")],
+        !showsList && [
+          "Print your token's rules",
+          cli("read", { namespace: namespaceArgument(homeNamespace()) }, "sys/internal/ui/resultant-acl"),
+        ],
       ]}
       actions={
         canCreate && (

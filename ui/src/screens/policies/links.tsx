@@ -3,9 +3,9 @@ import { Badge } from "../../components/controls";
 import { href } from "../../lib/router";
 import { policyPath } from "./model";
 
-/** Policy names. Those that the token may read are links. */
-export function PolicyLinks({ names }: { names: readonly string[] }) {
-  const can = useCan(names.map(policyPath));
+/** Policy names. Those that the token may read are links, unless they are `foreign`: in another namespace. */
+export function PolicyLinks({ names, foreign }: { names: readonly string[]; foreign?: boolean }) {
+  const can = useCan(foreign ? [] : names.map(policyPath));
   return (
     <span class="row">
       {names.map((name) =>

@@ -1,6 +1,7 @@
 // Lists policies, and asks the server what a token or a draft may do.
 import { orElse } from "../../api/errors";
-import { client } from "../../api/grpc";
+import { client, inNamespace } from "../../api/grpc";
+import { policyScope } from "../../api/session";
 import { type EffectiveRule, type PathCapabilities, PolicyService } from "../../gen/tenure/v1/policy_pb";
 import { compareText } from "../../lib/format";
 import { pages } from "../../lib/progressive";
@@ -69,6 +70,15 @@ export function lineOfRule(policy: string, path: string): number | undefined {
   return policy.split("\n").findIndex(declares) + 1 || undefined;
 }
 
+/** Returns the caller's merged rules, with their paths as its policies have them. */
+export async function loadOwnRules(signal: AbortSignal): Promise<{ root: boolean; rules: EffectiveRule[] }> {
+  const { namespace } = policyScope();
+  const { root, rules } = await policies.getEffectiveRules({}, inNamespace(namespace, signal));
+
+  for (const rule of rules) if (rule.path.startsWith(namespace)) rule.path = rule.path.slice(namespace.length);
+  return { root, rules };
+}
+
 function toPolicyText(rules: readonly EffectiveRule[]): string {
   // A literal "*" or "+" would become a wildcard.
   const expressible = rules.filter(({ path, wildcard }) => wildcard || !/\*$|(^|\/)\+(\/|$)/.test(path));
@@ -84,20 +94,22 @@ function toPolicyText(rules: readonly EffectiveRule[]): string {
 export async function explainAccess(
   paths: string[],
   accessor: string,
+  namespace: string,
   signal: AbortSignal,
 ): Promise<PathCapabilities[]> {
+  const options = inNamespace(namespace, signal);
   const target = accessor ? ({ case: "accessor", value: accessor } as const) : undefined;
   const explained = await orElse(
-    policies.getCapabilities({ paths, target, explain: true }, { signal }),
+    policies.getCapabilities({ paths, target, explain: true }, options),
     undefined,
     "denied",
   );
   if (explained) return explained.paths;
-  const plain = (await policies.getCapabilities({ paths, target }, { signal })).paths;
-  const merged = accessor ? undefined : await orElse(policies.getEffectiveRules({}, { signal }), undefined, "denied");
+  const plain = (await policies.getCapabilities({ paths, target }, options)).paths;
+  const merged = accessor ? undefined : await orElse(loadOwnRules(signal), undefined, "denied");
   if (!merged) return plain;
   const checked = await orElse(
-    policies.checkPolicy({ name: "merged", policy: toPolicyText(merged.rules), paths }, { signal }),
+    policies.checkPolicy({ name: "merged", policy: toPolicyText(merged.rules), paths }, options),
     undefined,
     "denied",
     "invalid",

@@ -1,10 +1,12 @@
 // The Secrets screen: the token's starting points, a folder or a secret.
+import { homeNamespace } from "../../api/session";
 import { Badge, Button, SearchBox } from "../../components/controls";
 import { Page } from "../../components/page";
 import { Async, Empty } from "../../components/states";
 import { Table } from "../../components/table";
 import { cli } from "../../lib/command";
 import { useLoad } from "../../lib/hooks";
+import { namespaceArgument } from "../../lib/namespace";
 import { href, type Route } from "../../lib/router";
 import { NewSecret } from "./editor";
 import { Folder } from "./folder";
@@ -35,7 +37,10 @@ function Overview({ grants }: { grants: Grant[] }) {
       title="Secrets"
       description="The folders and secrets that your token can reach."
       commands={[
-        ["Show your token's rules", cli("read", {}, "sys/internal/ui/resultant-acl")],
+        [
+          "Show your token's rules",
+          cli("read", { namespace: namespaceArgument(homeNamespace()) }, "sys/internal/ui/resultant-acl"),
+        ],
         first?.endsWith("/") === true && ["List all secrets in a folder", cli("kv scan", {}, first)],
       ]}
     >

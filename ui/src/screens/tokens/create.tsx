@@ -2,6 +2,7 @@
 import { useMemo, useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
 import { type Envelope, write } from "../../api/http";
+import { homeNamespace } from "../../api/session";
 import { Button, Checkbox, Form, TextField } from "../../components/controls";
 import { Dialog } from "../../components/dialog";
 import { ErrorNotice, Notice } from "../../components/states";
@@ -9,6 +10,7 @@ import { CliCommand, Facts, SecretValue } from "../../components/values";
 import { cli, quote } from "../../lib/command";
 import { useDraft } from "../../lib/drafts";
 import { useAction } from "../../lib/hooks";
+import { pageNamespace } from "../../lib/namespace";
 import { splitNames } from "../policies/model";
 
 export const CREATE_PATH = "auth/token/create";
@@ -58,7 +60,7 @@ export function CreateToken({ onClose, onCreated }: { onClose: () => void; onCre
         <TextField label="Name" value={form.name} onInput={(name) => setForm({ ...form, name })} autofocus />
         <TextField
           label="Policies"
-          hint="Separated by commas. If empty, the token gets your token's policies."
+          hint={`Separated by commas. ${homeNamespace() === pageNamespace ? "If empty, the token gets your token's policies." : "The token inherits none of your policies, because they belong to another namespace."}`}
           value={form.policies}
           onInput={(value) => setForm({ ...form, policies: value })}
         />

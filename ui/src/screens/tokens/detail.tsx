@@ -9,7 +9,8 @@ import { Async } from "../../components/states";
 import { type TokenInfo, TokenType } from "../../gen/tenure/v1/token_pb";
 import { cli } from "../../lib/command";
 import { useInterval, useLoad } from "../../lib/hooks";
-import { href, navigate } from "../../lib/router";
+import { isWithin, pageNamespace } from "../../lib/namespace";
+import { href, hrefIn, navigate } from "../../lib/router";
 import { useStore } from "../../lib/store";
 import { RenewDialog } from "../leases/renew";
 import { TokenFacts } from "./facts";
@@ -61,6 +62,9 @@ export function TokenDetail({ accessor: requested, description }: { accessor?: s
   useInterval(state.reload, POLL_MILLISECONDS);
   const token = state.data;
   const stored = token?.type === TokenType.SERVICE;
+  // A token's policies, entity and leases are in its own namespace. A descendant cannot list its tree.
+  const isLocal = token?.namespacePath === pageNamespace;
+  const hasTree = stored && isWithin(token.namespacePath, pageNamespace);
   const close = () => setDialog(undefined);
   return (
     <Page
@@ -75,21 +79,24 @@ export function TokenDetail({ accessor: requested, description }: { accessor?: s
       }
       commands={[
         ["Look up the token", cli("token lookup", { accessor })],
-        stored && can(LIST_PATH, "sudo") && ["Print its tree", cli("token tree", {}, token.accessor)],
+        hasTree && can(LIST_PATH, "sudo") && ["Print its tree", cli("token tree", {}, token.accessor)],
       ]}
       actions={
         token && (
           <>
             {!requested && <LookUpButton />}
-            {stored && <Button href={href("leases", "", { search: token.accessor })}>Leases</Button>}
-            {(!accessor || can("sys/capabilities-accessor", "update")) && (
+            {!isLocal && (
+              <Button href={hrefIn(token.namespacePath, "tokens", token.accessor)}>Open in its namespace</Button>
+            )}
+            {stored && isLocal && <Button href={href("leases", "", { search: token.accessor })}>Leases</Button>}
+            {(!accessor || (isLocal && can("sys/capabilities-accessor", "update"))) && (
               <Button href={href("policies", "", { view: "access", accessor })}>Test access</Button>
             )}
             {token.renewable && can(renewPath, "update") && <Button onClick={() => setDialog("renew")}>Renew</Button>}
-            {token.entityId !== "" && (
+            {isLocal && token.entityId !== "" && (
               <RevokeEntityButton label="Revoke entity's tokens" onClick={() => setEntityToRevoke(token.entityId)} />
             )}
-            {stored && can(revokePath, "update") && (
+            {hasTree && can(revokePath, "update") && (
               <Button icon="trash" onClick={() => setDialog("revoke")}>
                 Revoke
               </Button>
@@ -103,7 +110,7 @@ export function TokenDetail({ accessor: requested, description }: { accessor?: s
           found && (
             <>
               <TokenFacts token={found} linked={can(LIST_PATH, "sudo")} />
-              {stored && can(LIST_PATH, "sudo") && <Descendants token={found} onEnded={state.reload} />}
+              {hasTree && can(LIST_PATH, "sudo") && <Descendants token={found} onEnded={state.reload} />}
             </>
           )
         }

@@ -5,6 +5,7 @@ import { Card } from "../../components/page";
 import { CopyButton, Countdown, Facts, Time } from "../../components/values";
 import type { TokenInfo } from "../../gen/tenure/v1/token_pb";
 import { formatDuration } from "../../lib/format";
+import { namespaceLabel, pageNamespace, ROOT } from "../../lib/namespace";
 import { href } from "../../lib/router";
 import { PolicyLinks } from "../policies/links";
 import { roleOf } from "./model";
@@ -13,6 +14,7 @@ export function TokenFacts({ token, linked }: { token: TokenInfo; linked: boolea
   const names = useIdentityNames().entity;
   const seconds = (label: string, value?: { seconds: bigint }) =>
     value !== undefined && ([label, formatDuration(Number(value.seconds))] as const);
+  const foreign = token.namespacePath !== pageNamespace;
   const parent = <code>{token.parentAccessor}</code>;
   const metadata = Object.entries(token.meta).map(([key, value]) => (
     <div key={key}>
@@ -33,8 +35,12 @@ export function TokenFacts({ token, linked }: { token: TokenInfo; linked: boolea
                 <CopyButton text={token.accessor} label="Copy accessor" />
               </div>,
             ],
-            ["Policies", <PolicyLinks names={token.policies} />],
-            token.identityPolicies.length > 0 && ["Identity policies", <PolicyLinks names={token.identityPolicies} />],
+            (foreign || pageNamespace !== ROOT) && ["Namespace", namespaceLabel(token.namespacePath)],
+            ["Policies", <PolicyLinks names={token.policies} foreign={foreign} />],
+            token.identityPolicies.length > 0 && [
+              "Identity policies",
+              <PolicyLinks names={token.identityPolicies} foreign={foreign} />,
+            ],
             ["Issued by", token.path],
             roleOf(token) !== "" && ["Role", roleOf(token)],
             token.entityId !== "" && ["Entity", <IdentityLink id={token.entityId} names={names} />],

@@ -1,10 +1,12 @@
 // The tokens screen: all trees at /ui/tokens, and one token at /ui/tokens/<accessor>.
 import { useCan } from "../../api/capabilities";
+import { homeNamespace } from "../../api/session";
 import { Badge, Button } from "../../components/controls";
 import { Page } from "../../components/page";
 import { Loading } from "../../components/states";
 import { cli } from "../../lib/command";
 import { useDraft } from "../../lib/drafts";
+import { pageNamespace } from "../../lib/namespace";
 import { href, type Route } from "../../lib/router";
 import { TokenCounts } from "./counts";
 import { CREATE_PATH, CreateToken } from "./create";
@@ -56,5 +58,7 @@ export function Tokens({ route }: { route: Route }) {
 
   const by = GROUPINGS.find((each) => each === route.query.get("by"));
   if (by) return <TokenCounts by={by} />;
-  return <AllTokens policy={route.query.get("policy") ?? undefined} canCreate={can(CREATE_PATH, "update")} />;
+
+  const canCreate = can(CREATE_PATH, "update") && (homeNamespace() === pageNamespace || can(CREATE_PATH, "sudo"));
+  return <AllTokens policy={route.query.get("policy") ?? undefined} canCreate={canCreate} />;
 }

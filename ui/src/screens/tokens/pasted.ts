@@ -1,10 +1,12 @@
 // Finds the token in pasted text. Only a complete token or accessor is ever reported as expired or revoked.
 import { ApiError, toApiError } from "../../api/errors";
+import { namespaceLabel, pageNamespace, ROOT } from "../../lib/namespace";
 
-const ACCESSOR = /^[A-Za-z0-9]{24}$/;
+/** Outside the root, an accessor ends with a dot and the ID of its namespace. */
+const ACCESSOR = /^[A-Za-z0-9]{24}(\.[\da-f]{32})?$/;
 const SERVICE_TOKEN = /^hvs\.[A-Za-z0-9]{24}$/;
 const TOKENS_IN_TEXT = /hv[sb]\.[\w-]*/g;
-const ACCESSORS_IN_TEXT = /(?<![\w.-])[A-Za-z0-9]{24}(?![\w-])/g;
+const ACCESSORS_IN_TEXT = /(?<![\w.-])[A-Za-z0-9]{24}(\.[\da-f]{32})?(?![\w-])/g;
 const SURROUNDING_PUNCTUATION = /^[\s"'`‘’“”\\<([{]+|[\s"'`‘’“”\\>)\]},;.]+$/g;
 
 const STILL_VALID = "The token may still be valid.";
@@ -14,7 +16,7 @@ export function checkAccessor(text: string): void {
   if (!ACCESSOR.test(text))
     throw new ApiError(
       "invalid",
-      "This is not a valid accessor. An accessor has 24 letters and digits, without quotes.",
+      "This is not a valid accessor. An accessor has 24 letters and digits, without quotes. In a namespace, a dot and 32 more follow.",
     );
 }
 
@@ -38,19 +40,27 @@ function queriesFor(text: string, recognized: string): TokenQuery[] {
     .filter((value) => /^[!-~]+$/.test(value))
     .map((value): TokenQuery => ({ kind: "token", value }));
 
+  if (!ACCESSOR.test(recognized)) return queries;
+
+  queries.push({ kind: "accessor", value: recognized });
   // A double click selects a token without its prefix, which then looks like an accessor.
-  if (ACCESSOR.test(recognized))
-    queries.push({ kind: "accessor", value: recognized }, { kind: "token", value: `hvs.${recognized}` });
+  if (SERVICE_TOKEN.test(`hvs.${recognized}`)) queries.push({ kind: "token", value: `hvs.${recognized}` });
 
   return queries;
 }
 
 function notFoundMessage(text: string, recognized: string): string {
-  const caveat = "A mistyped value, or one from another cluster, has the same result.";
+  const caveat =
+    "A mistyped value has the same result, as does one from another cluster or from a namespace that you cannot access.";
+  const isAccessor = ACCESSOR.test(text.replace(SURROUNDING_PUNCTUATION, ""));
+  const suffixHint =
+    isAccessor && !recognized.includes(".") ? " An accessor from a namespace needs the part after its dot." : "";
+
+  if (pageNamespace !== ROOT && (isAccessor || SERVICE_TOKEN.test(recognized) || recognized.startsWith("hvb.")))
+    return `No token in ${namespaceLabel(pageNamespace)} or its descendants matches. It may still be valid in another namespace.${suffixHint}`;
 
   if (SERVICE_TOKEN.test(recognized)) return `The token is unknown, expired or revoked. ${caveat}`;
-  if (ACCESSOR.test(text.replace(SURROUNDING_PUNCTUATION, "")))
-    return `The token with this accessor is unknown, expired or revoked. ${caveat}`;
+  if (isAccessor) return `The token with this accessor is unknown, expired or revoked. ${caveat}${suffixHint}`;
   if (text.includes("hmac-sha256:"))
     return `This is a hash from an audit log, which cannot be looked up. ${STILL_VALID}`;
   if (recognized.startsWith("hvb."))

@@ -98,8 +98,8 @@ export function RevokeToken({
               <Impact title="Leases" names={found.leases.map((lease) => directoryOf(lease.id))} />
             </div>
             <Notice>
-              Batch tokens, and leases that your token cannot list, are missing from this preview. They are revoked too
-              if they depend on this token. {found.gaps.join(" ")}
+              Batch tokens, and leases that your token cannot list, are missing from this preview, as are leases in
+              other namespaces. They are revoked too if they depend on this token. {found.gaps.join(" ")}
             </Notice>
           </>
         )}

@@ -11,6 +11,7 @@ import { Countdown } from "../../components/values";
 import type { TokenSummary } from "../../gen/tenure/v1/token_pb";
 import { plural } from "../../lib/format";
 import { useNow } from "../../lib/hooks";
+import { namespaceLabel, pageNamespace } from "../../lib/namespace";
 import { href } from "../../lib/router";
 import { useSearch } from "../../lib/search";
 import { useStore } from "../../lib/store";
@@ -99,6 +100,7 @@ export function TokenTree({ live }: { live: LiveTokens }) {
       title={`${token.displayName}, issued by ${token.path}`}
     >
       {token.displayName} {token.accessor === own && <Badge tone="accent">You</Badge>}{" "}
+      {token.namespacePath !== pageNamespace && <Badge>{namespaceLabel(token.namespacePath)}</Badge>}{" "}
       {descendants > 0 && <small class="muted optional">{plural(descendants, "descendant")}</small>}
     </a>
   );
