@@ -147,10 +147,10 @@ impl Client {
         let Some(rejected) = &self.settings.rejected_logins else {
             return self.log_in(request, split).await;
         };
-        let encoded = encode(&request);
-        rejected.check(&encoded)?;
+        let attempt = (self.namespace(), encode(&request));
+        rejected.check(&attempt)?;
         let login = self.log_in(request, split).await;
-        login.inspect_err(|error| rejected.record(&encoded, error))
+        login.inspect_err(|error| rejected.record(&attempt, error))
     }
 
     /// Sends a login request. `split` returns the token and the warnings of its response.

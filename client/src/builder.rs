@@ -8,6 +8,7 @@ use crate::{
     call::{Client, Settings},
     error::Error,
     limits::{CONNECT_TIMEOUT_MS, DEADLINE_MS, READ_ATTEMPT_MS},
+    namespace::NamespacePath,
     secret::Secret,
     session::TokenSource,
     wire::authorization,
@@ -22,6 +23,7 @@ pub struct Builder {
     client_identity: Option<(Vec<u8>, Secret)>,
     tls_server_name: Option<String>,
     token: Option<Secret>,
+    namespace: String,
     deadline: Duration,
     retry_window: Option<Duration>,
     read_attempt: Duration,
@@ -35,11 +37,12 @@ impl Client {
         Builder::new()
     }
 
-    /// Returns a builder with this client's addresses, TLS settings and time limits, but no token.
-    /// Use it to connect with another client certificate.
+    /// Returns a builder with this client's addresses, namespace, TLS settings and time limits, but
+    /// no token. Use it to connect with another client certificate.
     pub fn to_builder(&self) -> Builder {
         Builder {
             addresses: self.addresses().map(str::to_owned).collect(),
+            namespace: self.namespace().to_owned(),
             deadline: self.settings.deadline,
             retry_window: self.settings.retry_window,
             ..Builder::clone(&self.settings.builder)
@@ -55,6 +58,7 @@ impl Builder {
             client_identity: None,
             tls_server_name: None,
             token: None,
+            namespace: String::new(),
             deadline: Duration::from_millis(DEADLINE_MS),
             retry_window: None,
             read_attempt: Duration::from_millis(READ_ATTEMPT_MS),
@@ -111,6 +115,17 @@ impl Builder {
         self
     }
 
+    /// Selects a namespace by its path from the root, such as `shop/eu`. An empty path or `root`
+    /// selects the root, which is the default.
+    ///
+    /// No call is sent to a server that would [ignore it](Error::is_namespace_unsupported). Health
+    /// checks, seal status, initialization, unsealing and joining use no namespace.
+    #[must_use]
+    pub fn namespace(mut self, path: impl Into<String>) -> Self {
+        self.namespace = path.into();
+        self
+    }
+
     /// Sets the time limit of a call, including retries. The default is 10 seconds.
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Self {
@@ -160,7 +175,8 @@ impl Builder {
     /// Builds the client. Must be called within a Tokio runtime.
     ///
     /// # Errors
-    /// Fails if there is no address, or if an address, a certificate or the token is invalid.
+    /// Fails if there is no address, or if an address, a certificate, the namespace or the token is
+    /// invalid.
     pub fn build(mut self) -> Result<Client, Error> {
         if self.addresses.is_empty() {
             return Err(Error::config("no server address is configured"));
@@ -179,6 +195,7 @@ impl Builder {
             nodes,
             Settings {
                 token: self.token.take().map(Arc::new).map(TokenSource::Fixed),
+                namespace: NamespacePath::parse(&self.namespace)?,
                 deadline: self.deadline,
                 retry_window: self.retry_window,
                 read_attempt: self.read_attempt,
@@ -197,6 +214,7 @@ impl fmt::Debug for Builder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Builder")
             .field("addresses", &self.addresses)
+            .field("namespace", &self.namespace)
             .field("token", &self.token)
             .field("deadline", &self.deadline)
             .finish_non_exhaustive()

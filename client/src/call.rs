@@ -1,5 +1,8 @@
 //! The transport shared by all calls: node selection, deadlines and retries.
 
+mod metadata;
+mod support_check;
+
 use std::{
     fmt,
     future::Future,
@@ -12,18 +15,17 @@ use std::{
 };
 
 use prost::bytes::Bytes;
-use tenure_proto::{MFA_HEADER, Rpc};
+use tenure_proto::Rpc;
 use tokio::time::{Instant, sleep_until, timeout};
-use tonic::{
-    Response, Status,
-    metadata::{AsciiMetadataValue, MetadataMap, MetadataValue},
-};
+use tonic::{Response, Status, metadata::AsciiMetadataValue};
 
+use self::metadata::StreamMetadata;
 use crate::{
     builder::Builder,
     error::{Applied, Error, ErrorKind, REQUEST_ID, was_never_sent},
-    limits::{DEADLINE_MS, REDIAL_AGE_MS_MIN, RESENDS_MAX},
+    limits::{REDIAL_AGE_MS_MIN, RESENDS_MAX},
     lockout::RejectedLogins,
+    namespace::{NamespacePath, is_node_method},
     node::Node,
     retry::{AttemptLimit, Idempotency, Round, backoff, is_node_unavailable, may_retry},
     secret::Secret,
@@ -36,9 +38,6 @@ use crate::{
 /// A header that a listener may require (`require_request_header`), so that web pages and redirects
 /// cannot forge calls.
 pub(crate) const VAULT_REQUEST_HEADER: &str = "x-vault-request";
-/// A header that controls whether a node waits for an active node. With "false", the node fails
-/// immediately. With "election", it waits only while it can reach a quorum.
-const WAIT_FOR_READY: &str = "x-tenure-wait-for-ready";
 
 /// A client for one Tenure cluster. Clones are cheap and share their connections.
 #[derive(Clone)]
@@ -52,6 +51,7 @@ pub struct Client {
 #[derive(Clone)]
 pub(crate) struct Settings {
     pub(crate) token: Option<TokenSource>,
+    pub(crate) namespace: NamespacePath,
     pub(crate) deadline: Duration,
     pub(crate) retry_window: Option<Duration>,
     pub(crate) read_attempt: Duration,
@@ -173,7 +173,12 @@ impl Client {
         let call = move |transport, request| async move {
             unary(transport, method, request).await.map(unless_wrapped)
         };
-        Box::pin(async move { self.call(scope, idempotency, message, call).await? })
+
+        Box::pin(async move {
+            let root = is_node_method(method).then(|| self.in_root_namespace());
+            let client = root.as_ref().unwrap_or(self);
+            client.call(scope, idempotency, message, call).await?
+        })
     }
 
     /// Runs `send` with failover and retries, until it succeeds, fails permanently or times out.
@@ -232,10 +237,9 @@ impl Client {
                 remaining.min(attempt_limit.get())
             };
 
-            let ready = match idempotency {
-                Idempotency::Repeatable => node.ready(read_timeout).await,
-                Idempotency::Once => node.ready_for_write(read_timeout, expires_at).await,
-            };
+            let ready = self
+                .prepare(&node, idempotency, read_timeout, expires_at)
+                .await;
 
             let remaining = expires_at.saturating_duration_since(Instant::now());
             let attempt_timeout = match idempotency {
@@ -294,7 +298,7 @@ impl Client {
             }
             round
                 .record(&error, count)
-                .map_err(|untrusted| untrusted.after(Some(&error)))?;
+                .map_err(|unusable| unusable.after(Some(&error)))?;
 
             attempt_limit.record(&error);
             attempt += 1;
@@ -310,6 +314,24 @@ impl Client {
             }
             last_failure = Some(error);
         }
+    }
+
+    /// Sends the probes that must precede a call to `node`, and waits up to `limit` for each.
+    async fn prepare(
+        &self,
+        node: &Node,
+        idempotency: Idempotency,
+        limit: Duration,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        match idempotency {
+            Idempotency::Repeatable => node.ready(limit).await?,
+            Idempotency::Once => node.ready_for_write(limit, deadline).await?,
+        }
+
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        self.check_namespace_support(node, limit.min(remaining))
+            .await
     }
 
     /// Returns the token that a call would send now.
@@ -332,7 +354,8 @@ impl Client {
     pub(crate) fn will_replace(&self, token: Option<&Arc<Secret>>, error: &Error) -> bool {
         match (&self.settings.token, token) {
             (Some(TokenSource::Session(session)), Some(token)) => {
-                session.will_replace(token, error)
+                // Outside its namespace, even a valid token is rejected as invalid.
+                session.is_usable_in(&self.settings.namespace) && session.will_replace(token, error)
             }
             _ => false,
         }
@@ -411,14 +434,14 @@ impl Client {
         };
 
         let start = Instant::now();
-        node.ready(limit.get().min(self.settings.deadline)).await?;
+        let probe_limit = limit.get().min(self.settings.deadline);
+        let expires_at = start + self.settings.deadline;
+        self.prepare(&node, Idempotency::Repeatable, probe_limit, expires_at)
+            .await?;
 
         let remaining = self.settings.deadline.saturating_sub(start.elapsed());
         let attempt_timeout = limit.get().min(remaining);
-        let mut metadata = MetadataMap::new();
-        self.add_common_metadata(&mut metadata);
-        let stream_metadata = StreamMetadata(self.token(), metadata);
-        let opening = open(node.transport(), stream_metadata);
+        let opening = open(node.transport(), self.stream_metadata());
         let opening = node.attempt(opening);
         match timeout(attempt_timeout, opening).await {
             Ok(Ok(response)) => Ok((response.into_inner(), node.address.clone())),
@@ -442,72 +465,17 @@ impl Client {
         let id = id.and_then(|id| id.to_str().ok()).map(str::to_owned);
         *slot.lock().unwrap_or_else(PoisonError::into_inner) = id;
     }
-
-    /// Adds the metadata that every call carries.
-    ///
-    /// By default, a node waits until the cluster has an active node, which is futile if the node
-    /// is itself partitioned. A client with several addresses therefore asks the node to fail fast.
-    /// A client that keeps retrying at a single address asks the node to wait only for the duration
-    /// of an election.
-    fn add_common_metadata(&self, metadata: &mut MetadataMap) {
-        metadata.insert(VAULT_REQUEST_HEADER, MetadataValue::from_static("true"));
-        let window = self.settings.retry_window;
-        if self.nodes.len() > 1 {
-            metadata.insert(WAIT_FOR_READY, MetadataValue::from_static("false"));
-        } else if window.is_none_or(|window| window >= Duration::from_millis(DEADLINE_MS)) {
-            metadata.insert(WAIT_FOR_READY, MetadataValue::from_static("election"));
-        }
-    }
-
-    fn request<Q>(
-        &self,
-        message: Q,
-        token: Option<&Secret>,
-        attempt_timeout: Duration,
-    ) -> Result<tonic::Request<Q>, Error> {
-        let mut request = tonic::Request::new(message);
-        request.set_timeout(attempt_timeout);
-        self.add_common_metadata(request.metadata_mut());
-        if let Some(token) = token {
-            request
-                .metadata_mut()
-                .insert("authorization", authorization(token)?);
-        }
-        if let Some(wrapping) = &self.settings.wrapping {
-            wrapping.add_metadata(request.metadata_mut());
-        }
-        for code in &self.settings.mfa_codes {
-            request.metadata_mut().append(MFA_HEADER, code.clone());
-        }
-        Ok(request)
-    }
 }
 
 /// A pending encoded response.
 pub(crate) type ResponseFuture<'a> =
     Pin<Box<dyn Future<Output = Result<Bytes, Error>> + Send + 'a>>;
 
-/// Adds the token and the common metadata to the request that opens a stream.
-pub(crate) struct StreamMetadata(Option<Arc<Secret>>, MetadataMap);
-
-impl StreamMetadata {
-    pub(crate) fn request<Q>(self, message: Q) -> Result<tonic::Request<Q>, Status> {
-        let mut request = tonic::Request::new(message);
-        *request.metadata_mut() = self.1;
-        if let Some(token) = &self.0 {
-            // The token was already validated when it was set.
-            let value = authorization(token)
-                .map_err(|_| Status::invalid_argument("the token is not a valid header value"))?;
-            request.metadata_mut().insert("authorization", value);
-        }
-        Ok(request)
-    }
-}
-
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client")
             .field("addresses", &self.addresses().collect::<Vec<_>>())
+            .field("namespace", &self.namespace())
             .field("token", &self.token())
             .field("deadline", &self.settings.deadline)
             .finish_non_exhaustive()

@@ -1,15 +1,18 @@
 //! The SDK's error type. Errors never contain secrets: messages come from the server, which follows
 //! the same rule, or from the transport, which does not see message fields.
 
+mod support_check;
+
 use std::{collections::BTreeMap, error::Error as StdError, fmt, time::Duration};
 
 use tenure_proto::MFA_REQUIREMENT;
 use tonic::{Code, ConnectError, Status, TimeoutExpired};
 use tonic_types::StatusExt;
 
+use self::support_check::CheckFailure;
 use crate::mfa::MfaRequirement;
 use crate::retry::{Idempotency, may_retry};
-use crate::transport::FALLBACK_NOTE;
+use crate::transport::{ConnectionReplaced, FALLBACK_NOTE};
 
 /// The domain of Tenure's error details.
 pub(crate) const DOMAIN: &str = "tenure";
@@ -68,6 +71,7 @@ struct ErrorInner {
     address: Option<String>,
     request_id: Option<String>,
     is_untrusted_certificate: bool,
+    check_failure: Option<CheckFailure>,
     mfa_requirement: Option<MfaRequirement>,
 }
 
@@ -119,7 +123,7 @@ impl Error {
     /// has no active node, or is rate limiting. This does not mean that a write is safe to retry;
     /// see [`Error::applied`].
     pub fn is_transient(&self) -> bool {
-        !self.is_untrusted_certificate() && self.is_outage()
+        !self.is_untrusted_certificate() && !self.is_namespace_unsupported() && self.is_outage()
     }
 
     /// Returns whether the server's certificate failed verification, usually because the client has
@@ -129,7 +133,7 @@ impl Error {
     }
 
     /// Returns whether the cluster could not serve the call. Background tasks outlast such errors,
-    /// also an untrusted certificate, which an operator can replace.
+    /// also an untrusted certificate or an old server, which an operator can replace.
     pub(crate) fn is_outage(&self) -> bool {
         may_retry(Idempotency::Repeatable, self) || self.reason() == Some("RATE_LIMITED")
     }
@@ -249,7 +253,7 @@ impl Error {
                 | Code::PermissionDenied
                 | Code::InvalidArgument
                 | Code::FailedPrecondition
-        )
+        ) && !self.is_namespace_unsupported()
     }
 
     /// Accounts for an earlier attempt, which a failed retry does not undo.
@@ -281,6 +285,7 @@ impl Error {
             address: None,
             request_id: None,
             is_untrusted_certificate: false,
+            check_failure: None,
             mfa_requirement: None,
         }))
     }
@@ -438,7 +443,9 @@ fn as_tls_error<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a rustls::E
 /// the server did not accept its stream.
 fn is_unsent_request_error(error: &(dyn StdError + 'static)) -> bool {
     let hyper = error.downcast_ref::<hyper::Error>();
-    hyper.is_some_and(hyper::Error::is_canceled) || is_go_away(error)
+    hyper.is_some_and(hyper::Error::is_canceled)
+        || is_go_away(error)
+        || error.is::<ConnectionReplaced>()
 }
 
 /// Returns whether the error is a graceful GOAWAY from the server. Such a GOAWAY fails only streams

@@ -60,6 +60,8 @@ pub const SESSION_RETRY_MS_MAX: u64 = 5_000;
 pub const SESSION_REJECTED_RETRY_MS_MAX: u64 = 30_000;
 /// The maximum time between two reads of a secret that cannot be watched.
 pub const SECRET_POLL_MS_MAX: u64 = 10_000;
+/// The maximum time between two lookups of a lease in a descendant namespace that cannot be watched.
+pub const LEASE_POLL_MS_MAX: u64 = 10_000;
 /// The number of revoked lease IDs that wait for a handle to read them.
 pub const REVOCATIONS_QUEUED: usize = 256;
 /// The deadline for saving or restoring a snapshot.

@@ -3,7 +3,7 @@
 
 use std::{
     collections::HashSet,
-    hash::{BuildHasher, RandomState},
+    hash::{BuildHasher, Hash, RandomState},
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
@@ -27,7 +27,7 @@ pub(crate) struct RejectedLogins {
 
 impl RejectedLogins {
     /// Fails with the server's error if it has rejected this request.
-    pub(crate) fn check(&self, request: &[u8]) -> Result<(), Error> {
+    pub(crate) fn check(&self, request: &(impl Hash + ?Sized)) -> Result<(), Error> {
         match &*self.rejected() {
             (hashes, Some(error)) if hashes.contains(&self.key.hash_one(request)) => {
                 Err(error.clone())
@@ -37,7 +37,7 @@ impl RejectedLogins {
     }
 
     /// Remembers the request if `error` rejects its credentials.
-    pub(crate) fn record(&self, request: &[u8], error: &Error) {
+    pub(crate) fn record(&self, request: &(impl Hash + ?Sized), error: &Error) {
         if error.reason() == Some("WRONG_CREDENTIALS") {
             let (hashes, last) = &mut *self.rejected();
             hashes.insert(self.key.hash_one(request));

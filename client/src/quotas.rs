@@ -8,6 +8,9 @@ use crate::{call::Client, error::Error};
 impl Client {
     /// Creates or replaces a rate limit.
     pub async fn write_rate_limit(&self, limit: v1::RateLimit) -> Result<(), Error> {
+        self.check_inheritable(&limit.path, limit.inheritable)
+            .await?;
+
         let request = v1::WriteRateLimitRequest { limit: Some(limit) };
         // Not repeatable: a retry could overwrite another client's write.
         self.invoke(Idempotency::Once, request).await?;
@@ -80,14 +83,21 @@ impl Client {
         path: &str,
         max_leases: u64,
     ) -> Result<bool, Error> {
-        let request = v1::WriteLeaseCountRequest {
-            quota: Some(v1::LeaseCountQuota {
-                name: name.to_owned(),
-                path: path.to_owned(),
-                max_leases,
-                ..v1::LeaseCountQuota::default()
-            }),
-        };
+        self.write_lease_count_quota(v1::LeaseCountQuota {
+            name: name.to_owned(),
+            path: path.to_owned(),
+            max_leases,
+            ..v1::LeaseCountQuota::default()
+        })
+        .await
+    }
+
+    /// Like [`Client::write_lease_count`], with all options, such as `inheritable`.
+    pub async fn write_lease_count_quota(&self, quota: v1::LeaseCountQuota) -> Result<bool, Error> {
+        self.check_inheritable(&quota.path, quota.inheritable)
+            .await?;
+
+        let request = v1::WriteLeaseCountRequest { quota: Some(quota) };
         let response = self.invoke(Idempotency::Once, request).await?;
         Ok(response.counting)
     }
@@ -128,5 +138,19 @@ impl Client {
         };
         self.invoke(Idempotency::Once, request).await?;
         Ok(())
+    }
+
+    /// Fails if `inheritable` differs from its default, and the server would ignore it.
+    async fn check_inheritable(&self, path: &str, inheritable: Option<bool>) -> Result<(), Error> {
+        if inheritable.is_none_or(|inheritable| inheritable == path.is_empty()) {
+            return Ok(());
+        }
+
+        let client = self.in_root_namespace().without_token().without_wrapping();
+        let request = v1::CheckNamespaceSupportRequest {};
+        match client.invoke(Idempotency::Repeatable, request).await {
+            Ok(_) => Ok(()),
+            Err(error) => Err(error.in_support_check("the quota setting `inheritable`")),
+        }
     }
 }

@@ -1,6 +1,8 @@
 //! Relays other clients' requests unchanged over this client's connections. A request that may have
 //! been applied is never resent, unless the caller marks it as repeatable.
 
+mod namespace;
+
 use std::{
     collections::HashMap,
     pin::Pin,
@@ -21,10 +23,12 @@ use prost::bytes::{Bytes, BytesMut};
 use tonic::{Code, Status, body::Body, metadata::MetadataMap};
 use tonic_types::{ErrorDetails, StatusExt};
 
+use self::namespace::namespace_to_check;
 use crate::{
     call::{Client, Scope},
     error::{APPLIED, Applied, DOMAIN, Error, ErrorKind, was_rejected_by_go_away},
     limits::{RELAY_ATTEMPT_MS, RELAY_BYTES_MAX, SNAPSHOT_DEADLINE_MS},
+    namespace::{NAMESPACE_HEADER, NamespacePath},
     retry::Idempotency,
     transport::{Transport, Unbuffered},
 };
@@ -65,6 +69,19 @@ pub struct Relayed {
 }
 
 impl Relayed {
+    /// Returns the response to a gRPC call that was not sent.
+    fn from_status(status: Status) -> Self {
+        let (head, ()) = status.into_http::<()>().into_parts();
+
+        Self {
+            status: head.status,
+            headers: head.headers,
+            body: Bytes::new(),
+            trailers: None,
+            rest: None,
+        }
+    }
+
     /// Converts this into an HTTP response.
     pub fn into_response(self) -> Response<Body> {
         let body = match (self.rest, self.trailers) {
@@ -93,6 +110,9 @@ impl Client {
     /// request is safe to send twice. If such a request is denied only after it was resent, the
     /// response has the [`APPLIED_HEADER`] "maybe".
     ///
+    /// The request also carries its own namespace. A gRPC call that a server might run in another
+    /// one is not sent, and gets an error response.
+    ///
     /// # Errors
     /// Fails if no node responds. An error response from a node is returned as `Ok`, unless it would
     /// hide that an earlier attempt may have been applied.
@@ -102,6 +122,10 @@ impl Client {
         repeatable: bool,
         deadline: Duration,
     ) -> Result<Relayed, Error> {
+        let client = match namespace_to_check(request) {
+            Ok(namespace) => self.for_relay(namespace, deadline),
+            Err(status) => return Ok(Relayed::from_status(status)),
+        };
         let idempotency = if repeatable {
             Idempotency::Repeatable
         } else {
@@ -129,11 +153,14 @@ impl Client {
             }
         };
 
-        let client = self.for_relay(deadline);
         let mut relayed = client
             .call(Scope::Cluster, idempotency, (), send)
             .await
             .or_else(|error| {
+                if let Some(status) = error.support_check_status() {
+                    return Ok(Relayed::from_status(status));
+                }
+
                 let relayed = saved_response(&last_error_response, error.clone())?;
                 if hides_unknown_outcome(&relayed, &error) {
                     return Err(error);
@@ -155,6 +182,11 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as [`Self::relay`].
     pub async fn relay_stream(&self, request: Request<Body>) -> Result<Response<Body>, Error> {
+        let client = match namespace_to_check(&request) {
+            Ok(namespace) => self.for_relay(namespace, Duration::from_millis(SNAPSHOT_DEADLINE_MS)),
+            Err(status) => return Ok(status.into_http()),
+        };
+
         let (head, body) = request.into_parts();
         let client_timeout = head.headers.get(GRPC_TIMEOUT).cloned();
         let head = Request::from_parts(head, ());
@@ -193,7 +225,6 @@ impl Client {
             }
         };
 
-        let client = self.for_relay(Duration::from_millis(SNAPSHOT_DEADLINE_MS));
         let result = client
             .call(Scope::Cluster, Idempotency::Once, (), send)
             .await;
@@ -202,14 +233,18 @@ impl Client {
             self.fail_over_after(error);
         }
 
-        result.or_else(|error| saved_response(&last_error_response, error))
+        result.or_else(|error| match error.support_check_status() {
+            Some(status) => Ok(status.into_http()),
+            None => saved_response(&last_error_response, error),
+        })
     }
 
-    fn for_relay(&self, deadline: Duration) -> Self {
+    fn for_relay(&self, namespace: NamespacePath, deadline: Duration) -> Self {
         let mut client = self.without_token().with_deadline(deadline);
         let window = self.settings.retry_window;
         client.settings.retry_window = Some(window.unwrap_or(self.settings.deadline));
         client.settings.read_attempt = Duration::from_millis(RELAY_ATTEMPT_MS);
+        client.settings.namespace = namespace;
         client.settings.request_id = None;
         client.settings.wrapping = None;
         client
@@ -220,7 +255,9 @@ impl Client {
 /// an earlier attempt, and does not give the call's outcome.
 fn saved_response<T>(slot: &Mutex<Option<T>>, error: Error) -> Result<T, Error> {
     match take_from_slot(slot) {
-        Some(response) if error.kind() == ErrorKind::Server => Ok(response),
+        Some(response) if error.kind() == ErrorKind::Server && !error.is_from_support_check() => {
+            Ok(response)
+        }
         _ => Err(error),
     }
 }
@@ -267,7 +304,9 @@ pub fn remove_connection_headers(headers: &mut HeaderMap) {
         .iter()
         .filter_map(|names| names.to_str().ok())
         .flat_map(|names| names.split(','))
-        .filter_map(|name| name.trim().parse().ok())
+        .filter_map(|name| name.trim().parse::<HeaderName>().ok())
+        // Without this header, the request would run in the root.
+        .filter(|name| name.as_str() != NAMESPACE_HEADER)
         .collect();
     for name in listed_in_connection {
         headers.remove(name);

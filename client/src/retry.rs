@@ -38,6 +38,8 @@ pub(crate) fn may_retry(idempotency: Idempotency, error: &Error) -> bool {
     match error.kind() {
         ErrorKind::Connect => true,
         ErrorKind::Transport | ErrorKind::Deadline => safe,
+        // Another address may pass the check.
+        ErrorKind::Server if error.is_namespace_unsupported() => true,
         // Retrying does not help against a quota.
         ErrorKind::Server if matches!(error.reason(), Some("QUOTA_EXCEEDED" | "RATE_LIMITED")) => {
             false
@@ -69,29 +71,32 @@ pub(crate) fn is_node_unavailable(error: &Error) -> bool {
             .is_some_and(|reason| reasons.contains(&reason))
 }
 
-/// The failures of the current round over all addresses, which reveal a wrong CA certificate.
+/// The failures of the current round over all addresses, which reveal a wrong CA certificate or a
+/// cluster without namespaces.
 #[derive(Default)]
 pub(crate) struct Round {
     attempts: usize,
     has_response: bool,
-    untrusted: Option<Error>,
+    unusable: Option<Error>,
 }
 
 impl Round {
-    /// Records a failed attempt. Fails if it completes a round in which no node responded and a
-    /// certificate failed verification, because another round would end the same way.
+    /// Records a failed attempt. Fails if it completes a round in which no usable node responded,
+    /// and one has an untrusted certificate or no namespaces. Another round would end the same way.
     pub(crate) fn record(&mut self, error: &Error, addresses: usize) -> Result<(), Error> {
         self.attempts += 1;
-        self.has_response |= error.kind() == ErrorKind::Server;
-        if error.is_untrusted_certificate() {
-            self.untrusted = Some(error.clone());
+        if error.is_untrusted_certificate() || error.is_namespace_unsupported() {
+            self.unusable = Some(error.clone());
+        } else {
+            self.has_response |= error.kind() == ErrorKind::Server;
         }
+
         if self.attempts < addresses {
             return Ok(());
         }
         let round = std::mem::take(self);
-        match round.untrusted.filter(|_| !round.has_response) {
-            Some(untrusted) => Err(untrusted),
+        match round.unusable.filter(|_| !round.has_response) {
+            Some(unusable) => Err(unusable),
             None => Ok(()),
         }
     }

@@ -11,6 +11,7 @@ use crate::{
     error::{Error, INVALID_TOKEN},
     keep_alive::{KeepAlive, TOO_MANY_STREAMS},
     limits::DURATION_SECONDS_MAX,
+    namespace::has_namespace_suffix,
     secret::Secret,
 };
 
@@ -109,14 +110,7 @@ impl ClusterApi {
             }
         }
 
-        Ok(v1::KeepAliveResponse {
-            results: Vec::new(),
-            tokens: message
-                .tokens
-                .iter()
-                .map(unary::invalid_token_result)
-                .collect(),
-        })
+        response
     }
 }
 
@@ -138,6 +132,14 @@ impl RenewalApi for ClusterApi {
                     client.prefer_next();
                 }
                 Ok(response)
+            }
+            // A token of a descendant cannot open a stream in the client's namespace, but a unary
+            // renewal selects the right one.
+            Err(error)
+                if error.reason() == Some(INVALID_TOKEN) && may_be_in_descendant(message) =>
+            {
+                let remaining = deadline.saturating_duration_since(Instant::now());
+                unary::exchange(&self.client(), message, remaining).await
             }
             response => response,
         }
@@ -164,6 +166,12 @@ impl RenewalApi for ClusterApi {
         let response = self.client().with_deadline(timeout).lookup_self().await?;
         Ok(response.ttl.map(to_std_duration))
     }
+}
+
+/// Returns false if a lease shows that the client's token belongs to the root namespace.
+fn may_be_in_descendant(message: &v1::KeepAliveRequest) -> bool {
+    let mut own_leases = message.renewals.iter();
+    own_leases.all(|renewal| has_namespace_suffix(&renewal.lease_id))
 }
 
 /// Returns whether the node renewed anything or returned a lease-specific error.

@@ -1,5 +1,6 @@
 //! Executes a `KeepAlive` message as unary calls. This slower fallback is used when a node is at
-//! its stream limit, so that other clients' streams cannot cause a lease to expire.
+//! its stream limit, so that other clients' streams cannot cause a lease to expire, and when no
+//! token can open a stream.
 
 use std::time::Duration;
 
@@ -43,7 +44,7 @@ pub(super) async fn exchange(
 }
 
 /// Returns the result for an invalid token.
-pub(super) fn invalid_token_result(entry: &v1::TokenRenewal) -> v1::TokenRenewed {
+fn invalid_token_result(entry: &v1::TokenRenewal) -> v1::TokenRenewed {
     v1::TokenRenewed {
         reason: INVALID_TOKEN.to_owned(),
         results: vec![v1::LeaseRenewed::default(); entry.renewals.len()],

@@ -251,21 +251,30 @@ impl AuthMethod {
             _ if !mount.is_empty() => Err(Error::config(
                 "a mount cannot be set for a token or a custom login",
             )),
-            Credentials::Token(token) => {
-                let client = client.with_token(token.clone())?;
-                let info = client.lookup_self().await?;
-                let auth = v1::Auth {
-                    accessor: info.accessor,
-                    lease_duration: info.ttl,
-                    renewable: info.renewable,
-                    num_uses: info.num_uses,
-                    ..v1::Auth::default()
-                };
-                Ok(Login { client, auth })
-            }
+            Credentials::Token(token) => adopt_token(client, token).await,
             Credentials::Custom(login) => login(client.clone()).await.map_err(custom_login_error),
         }
     }
+}
+
+/// Looks up an existing token, and returns it as a login in the namespace that issued it.
+async fn adopt_token(client: &Client, token: &Secret) -> Result<Login, Error> {
+    let mut client = client.with_token(token.clone())?;
+    let info = client.lookup_self().await?;
+
+    // Any other namespace is unusable, unless an agent or a proxy selects it for this client.
+    if client.namespace().starts_with(&info.namespace_path) {
+        client = client.with_namespace(&info.namespace_path)?;
+    }
+
+    let auth = v1::Auth {
+        accessor: info.accessor,
+        lease_duration: info.ttl,
+        renewable: info.renewable,
+        num_uses: info.num_uses,
+        ..v1::Auth::default()
+    };
+    Ok(Login { client, auth })
 }
 
 /// Returns a client error unchanged, and reports any other error as a configuration error.

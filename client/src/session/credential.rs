@@ -16,6 +16,8 @@ use super::{
 use crate::{
     call::Client,
     error::{Applied, Error, INVALID_TOKEN},
+    limits::REVOCATIONS_QUEUED,
+    namespace::NamespacePath,
     renewer::api::to_std_duration,
     secret::Secret,
 };
@@ -58,6 +60,8 @@ pub struct AwsCredential {
 trait Issuer: Send + Sync + 'static {
     type Credential: Send + Sync + 'static;
 
+    fn mount(&self) -> &str;
+
     fn issue(
         &self,
         client: &Client,
@@ -71,6 +75,10 @@ struct DatabaseRole {
 
 impl Issuer for DatabaseRole {
     type Credential = DatabaseCredential;
+
+    fn mount(&self) -> &str {
+        &self.mount
+    }
 
     async fn issue(
         &self,
@@ -91,6 +99,10 @@ impl Issuer for DatabaseRole {
 
 impl Issuer for v1::IssueAwsCredentialRequest {
     type Credential = AwsCredential;
+
+    fn mount(&self) -> &str {
+        &self.mount
+    }
 
     async fn issue(&self, client: &Client) -> Result<(AwsCredential, v1::CredentialLease), Error> {
         let response = client.issue_aws_credential(self.clone()).await?;
@@ -150,7 +162,7 @@ impl Session {
         let (credential, lease) = loop {
             self.wait_for_login(deadline).await?;
             let token = self.token();
-            match Lease::obtain(&issuer, Arc::clone(&token)).await {
+            match Lease::obtain(self, &issuer, Arc::clone(&token)).await {
                 Err(error)
                     if self.will_replace(&token.secret, &error)
                         && !is_resent
@@ -174,6 +186,7 @@ impl Session {
 /// The lease of a handle's credential.
 struct Lease {
     id: String,
+    namespace: NamespacePath,
     lifetime: Arc<Lifetime>,
     owner: Arc<Token>,
     invalid_leases: broadcast::Receiver<Revocation>,
@@ -181,15 +194,19 @@ struct Lease {
 
 impl Lease {
     async fn obtain<I: Issuer>(
+        session: &Session,
         issuer: &I,
         owner: Arc<Token>,
     ) -> Result<(I::Credential, Self), Error> {
         let requested_at = Instant::now();
         let invalid_leases = owner.invalid_leases.subscribe();
-        let issued = issuer.issue(&owner.client).await;
+        let issued = issuer.issue(&session.client_for(&owner)).await;
         let (credential, lease) = issued.inspect_err(|error| owner.check_error(error))?;
         let ttl = lease.lease_duration.map(to_std_duration);
         let lease = Self {
+            namespace: session
+                .namespace
+                .locate_lease(issuer.mount(), &lease.lease_id),
             id: lease.lease_id,
             lifetime: Arc::new(Lifetime::new(requested_at, ttl, lease.renewable)),
             owner,
@@ -202,7 +219,8 @@ impl Lease {
         vec![Arc::clone(&self.lifetime), Arc::clone(&self.owner.lifetime)]
     }
 
-    /// Renews the lease, and watches for its revocation.
+    /// Renews the lease, and watches for its revocation. Renewals and lookups are sent in the
+    /// token's namespace, where its `default` policy allows them.
     async fn maintain(&mut self) -> Infallible {
         let id = &self.id;
         let owner = &self.owner;
@@ -220,15 +238,29 @@ impl Lease {
         });
 
         let revocation = async {
-            wait_for_revocation(id, &mut self.invalid_leases, || {
-                owner.client.lookup_lease(id)
-            })
-            .await;
+            if self.namespace == *owner.namespace() {
+                wait_for_revocation(id, &mut self.invalid_leases, || {
+                    owner.client.lookup_lease(id)
+                })
+                .await;
+            } else {
+                wait_for_revocation_in(&self.namespace, id, owner).await;
+            }
             self.lifetime.invalidate();
         };
 
         tokio::join!(renewals, revocation);
         pending().await
+    }
+}
+
+/// Like [`wait_for_revocation`], for a lease in a descendant of its token's namespace.
+async fn wait_for_revocation_in(namespace: &NamespacePath, id: &str, owner: &Token) {
+    let (reports, mut revocations) = broadcast::channel(REVOCATIONS_QUEUED);
+
+    tokio::select! {
+        () = owner.watch_descendant(namespace, &reports) => {}
+        () = wait_for_revocation(id, &mut revocations, || owner.client.lookup_lease(id)) => {}
     }
 }
 
@@ -304,7 +336,7 @@ async fn obtain_replacement<I: Issuer>(
     loop {
         let token = session.token();
         let error = if token.lifetime.is_valid() {
-            match Lease::obtain(issuer, Arc::clone(&token)).await {
+            match Lease::obtain(session, issuer, Arc::clone(&token)).await {
                 Ok(replacement) => return replacement,
                 Err(error) => error,
             }

@@ -10,6 +10,7 @@ use tokio::{
 use crate::{
     error::{Error, INVALID_TOKEN},
     limits::REPLACEMENT_INTERVAL_MS_MIN,
+    namespace::NAMESPACE_CLOSING,
     renewer::plan::{PlanStatus, RenewalOutcome, RenewalPlan, attempt_timeout},
     retry::random_u64,
 };
@@ -110,7 +111,10 @@ impl Lifetime {
                 Err(error) => error,
             };
 
-            if matches!(error.reason(), Some(INVALID_TOKEN | "LEASE_NOT_FOUND")) {
+            if matches!(
+                error.reason(),
+                Some(INVALID_TOKEN | NAMESPACE_CLOSING | "LEASE_NOT_FOUND")
+            ) {
                 return self.invalidate();
             }
 

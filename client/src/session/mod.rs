@@ -34,6 +34,7 @@ use self::{
 use crate::{
     call::Client,
     error::{Error, INVALID_TOKEN},
+    namespace::NamespacePath,
     secret::Secret,
 };
 
@@ -48,6 +49,8 @@ pub struct Session {
     task: Arc<Task>,
     /// Whether the auth method can replace the token.
     issues_tokens: bool,
+    /// The namespace of the session's clients and handles. The token may belong to an ancestor.
+    namespace: NamespacePath,
 }
 
 /// The origin of the token that a client sends.
@@ -91,6 +94,7 @@ impl Client {
             state,
             task,
             issues_tokens,
+            namespace: self.settings.namespace.clone(),
         })
     }
 }
@@ -102,10 +106,25 @@ impl Session {
     /// While the session logs in again, calls wait until their deadline. If the server rejected that
     /// login, they fail at once with its error.
     pub fn client(&self) -> Client {
-        let mut client = self.login_client();
+        let mut client = self.client_for(&self.token());
         client.settings.token = Some(TokenSource::Session(self.clone()));
         client.settings.rejected_logins = None;
         client
+    }
+
+    /// Returns a session that shares this login, and whose clients and handles work in another
+    /// namespace. `path` starts at the root.
+    ///
+    /// # Errors
+    /// Fails unless the path is well-formed, and is the token's namespace or a descendant.
+    pub fn with_namespace(&self, path: &str) -> Result<Session, Error> {
+        let namespace = NamespacePath::parse(path)?;
+        self.token().require_usable_in(&namespace)?;
+
+        Ok(Self {
+            namespace,
+            ..self.clone()
+        })
     }
 
     /// Returns why the session could not log in again, or `None` if its last login succeeded.
@@ -126,6 +145,16 @@ impl Session {
     /// Returns the client of the current login, which always sends that login's token.
     pub(crate) fn login_client(&self) -> Client {
         self.token().client.clone()
+    }
+
+    /// Returns whether the session's token can be used in `namespace`.
+    pub(crate) fn is_usable_in(&self, namespace: &NamespacePath) -> bool {
+        self.token().namespace().contains(namespace)
+    }
+
+    /// Returns a client that sends `token` in the session's namespace.
+    fn client_for(&self, token: &Token) -> Client {
+        token.client.in_namespace(&self.namespace)
     }
 
     /// Waits until the token is valid or no login can follow.
@@ -201,7 +230,7 @@ impl Session {
 impl fmt::Debug for Session {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Session")
-            .field("client", &self.token().client)
+            .field("client", &self.client_for(&self.token()))
             .finish_non_exhaustive()
     }
 }

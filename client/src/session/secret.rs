@@ -122,8 +122,9 @@ impl<T: Watchable> Tracker<T> {
     async fn follow(&self, token: &Token) {
         let mut backoff = BACKOFF;
         loop {
-            let mut watch = token
-                .client
+            let mut watch = self
+                .session
+                .client_for(token)
                 .kv_watch(self.request.clone())
                 .without_retries();
             let error = loop {
@@ -151,10 +152,10 @@ impl<T: Watchable> Tracker<T> {
 
     /// Reads the secret into the handle, retrying until the server returns it or rejects the read.
     async fn refresh(&self, token: &Token) {
+        let client = self.session.client_for(token);
         let mut backoff = BACKOFF;
         loop {
-            let error = match T::read(&token.client, &self.request.mount, &self.request.path).await
-            {
+            let error = match T::read(&client, &self.request.mount, &self.request.path).await {
                 Ok(value) => return self.publisher.publish_if_changed(value),
                 Err(error) => error,
             };

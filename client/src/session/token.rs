@@ -16,7 +16,10 @@ use super::{
 use crate::{
     call::Client,
     error::{Error, INVALID_TOKEN},
-    limits::{READ_ATTEMPT_MS, REVOCATIONS_QUEUED, SESSION_REJECTED_RETRY_MS_MAX},
+    limits::{
+        LEASE_POLL_MS_MAX, READ_ATTEMPT_MS, REVOCATIONS_QUEUED, SESSION_REJECTED_RETRY_MS_MAX,
+    },
+    namespace::{NAMESPACE_CLOSING, NamespacePath},
     renewer::api::to_std_duration,
     secret::Secret,
     watch::Watch,
@@ -40,7 +43,7 @@ pub(super) enum Revocation {
 /// The token from one login.
 pub(super) struct Token {
     pub(super) secret: Arc<Secret>,
-    /// A client that always sends this token.
+    /// A client that always sends this token, in the token's own namespace.
     pub(super) client: Client,
     pub(super) lifetime: Arc<Lifetime>,
     /// Publishes the IDs of the token's leases as they expire or are revoked.
@@ -55,6 +58,7 @@ impl Token {
         method: &AuthMethod,
     ) -> Result<(Arc<Self>, Watch), Error> {
         let requested_at = Instant::now();
+        let session_namespace = &client.settings.namespace;
         let login = method.log_in(client).await?;
         let client = login.client;
         let auth = login.auth;
@@ -80,10 +84,11 @@ impl Token {
             invalid_leases: broadcast::Sender::new(REVOCATIONS_QUEUED),
             accessor: auth.accessor,
         });
+        token.require_usable_in(session_namespace)?;
 
         // Start the watch before the token has leases, so that it misses no revocation. If that
         // fails, the session's task tries again.
-        let mut watch = token.new_watch();
+        let mut watch = token.new_watch(token.namespace());
         let opened = timeout(Duration::from_millis(READ_ATTEMPT_MS), watch.next()).await;
         // Another login would yield another unusable token, so this one counts as failed.
         if let Ok(Err(error)) = opened
@@ -92,20 +97,40 @@ impl Token {
         {
             return Err(Error::config(
                 "the server rejects the token that it just issued; check that token_bound_cidrs \
-                 includes this client's address, and that the token belongs to the root namespace",
+                 includes this client's address, and that the token belongs to the client's \
+                 namespace or an ancestor",
             ));
         }
 
         Ok((token, watch))
     }
 
-    fn new_watch(&self) -> Watch {
+    pub(super) fn namespace(&self) -> &NamespacePath {
+        &self.client.settings.namespace
+    }
+
+    pub(super) fn require_usable_in(&self, namespace: &NamespacePath) -> Result<(), Error> {
+        if self.namespace().contains(namespace) {
+            return Ok(());
+        }
+
+        Err(Error::config(format!(
+            "the session's token works only in the namespace {:?} and its descendants; select one \
+             of them, or log in to an ancestor",
+            self.namespace().as_str()
+        )))
+    }
+
+    fn new_watch(&self, namespace: &NamespacePath) -> Watch {
         let request = v1::WatchRequest {
             accessor: self.accessor.clone(),
             ends_only: true,
             ..v1::WatchRequest::default()
         };
-        self.client.watch(request).without_retries()
+        self.client
+            .in_namespace(namespace)
+            .watch(request)
+            .without_retries()
     }
 
     /// Starts the next login if `error`, from a call with this token, shows that it is invalid.
@@ -120,13 +145,39 @@ impl Token {
             let auth = self.client.with_deadline(timeout).renew_self(None).await?;
             Ok(auth.lease_duration.map(to_std_duration).unwrap_or_default())
         });
-        tokio::join!(renewals, self.watch_revocations(watch));
+        let revocations = self.watch_revocations(watch, self.namespace(), &self.invalid_leases);
+        tokio::join!(renewals, revocations);
         pending().await
     }
 
-    /// Reports the revocation of the token and of its leases. Without this watch, the next renewal
-    /// finds it.
-    async fn watch_revocations(&self, mut watch: Watch) {
+    /// Reports revocations in a descendant, which the token's own watch does not cover. If the token
+    /// may not watch there, this requests periodic lookups. Returns if the descendant is deleted.
+    pub(super) async fn watch_descendant(
+        &self,
+        namespace: &NamespacePath,
+        reports: &broadcast::Sender<Revocation>,
+    ) {
+        let watch = self.new_watch(namespace);
+        let error = self.watch_revocations(watch, namespace, reports).await;
+        if error.reason() == Some(NAMESPACE_CLOSING) {
+            return;
+        }
+
+        let mut backoff = BACKOFF;
+        loop {
+            let _ = reports.send(Revocation::Unknown);
+            wait_at_most(&mut backoff, LEASE_POLL_MS_MAX).await;
+        }
+    }
+
+    /// Reports the revocation of the token and of its leases in `namespace`. Without this watch, the
+    /// next renewal finds it. Returns the error with which the server rejects the watch.
+    async fn watch_revocations(
+        &self,
+        mut watch: Watch,
+        namespace: &NamespacePath,
+        reports: &broadcast::Sender<Revocation>,
+    ) -> Error {
         let mut backoff = BACKOFF;
         loop {
             let has_gap = watch.revision().is_none();
@@ -134,21 +185,22 @@ impl Token {
                 Ok(message) => {
                     backoff.reset();
                     if has_gap {
-                        let _ = self.invalid_leases.send(Revocation::Unknown);
+                        let _ = reports.send(Revocation::Unknown);
                     }
                     for event in message.events {
                         if let Some(Subject::LeaseId(id)) = event.subject {
                             // Fails only if no handle has a lease.
-                            let _ = self.invalid_leases.send(Revocation::Lease(id));
+                            let _ = reports.send(Revocation::Lease(id));
                         }
                     }
                     continue;
                 }
-                Err(error) if error.is_compacted() => watch = self.new_watch(),
+                Err(error) if error.is_compacted() => watch = self.new_watch(namespace),
                 Err(error) if !error.is_permanent() => {}
                 Err(error) => {
                     tracing::debug!(%error, "stopped watching the token for revocations");
-                    return self.check_error(&error);
+                    self.check_error(&error);
+                    return error;
                 }
             }
 

@@ -78,6 +78,18 @@ impl Error for FallbackFailure {
     }
 }
 
+/// A request was not sent, because the connection that was checked for namespace support is gone.
+#[derive(Debug)]
+pub(crate) struct ConnectionReplaced;
+
+impl fmt::Display for ConnectionReplaced {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the connection was closed before the request was sent")
+    }
+}
+
+impl Error for ConnectionReplaced {}
+
 /// Returns whether a proxy uses this status when it gets no response from a server.
 pub(super) fn is_gateway_error(status: StatusCode) -> bool {
     matches!(status.as_u16(), 502..=504)

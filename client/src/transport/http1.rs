@@ -126,7 +126,7 @@ impl Pool {
 }
 
 #[derive(Clone)]
-struct UnixConnector(PathBuf);
+pub(super) struct UnixConnector(pub(super) PathBuf);
 
 impl Service<Uri> for UnixConnector {
     type Response = TokioIo<UnixStream>;

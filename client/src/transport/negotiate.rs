@@ -18,7 +18,7 @@ use tonic::{Code, ConnectError, Status, body::Body};
 
 use super::{
     GRPC, Transport,
-    failure::{BadResponse, is_gateway_error, rejects_grpc_web},
+    failure::{BadResponse, ConnectionReplaced, is_gateway_error, rejects_grpc_web},
 };
 use crate::{
     call::VAULT_REQUEST_HEADER,
@@ -109,7 +109,12 @@ impl Transport {
     }
 
     async fn probe_grpc(&self, probe: Probe) -> Result<Code, Status> {
-        read_code(self.send_grpc(probe.request()).await?).await
+        let mut response = self.send_grpc(probe.request()).await;
+        if response.as_ref().is_err_and(was_replaced) {
+            response = self.send_grpc(probe.request()).await;
+        }
+
+        read_code(response?).await
     }
 
     async fn probe_grpc_web(&self, version: HttpVersion) -> Result<Code, Status> {
@@ -210,6 +215,10 @@ async fn read_code(response: Response<Body>) -> Result<Code, Status> {
         let frame = body.frame().await.ok_or(BadResponse::MissingTrailers)??;
         fields = frame.into_trailers().unwrap_or_default();
     }
+}
+
+fn was_replaced(failure: &Status) -> bool {
+    causes(failure).any(|cause| cause.is::<ConnectionReplaced>())
 }
 
 fn rejects_http2(failure: &Status) -> bool {

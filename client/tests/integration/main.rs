@@ -7,9 +7,11 @@ mod fake;
 mod fallback;
 mod kv_watch;
 mod mfa;
+mod namespaces;
 mod proxy;
 mod relay;
 mod slow_server;
+mod versioned_server;
 
 use std::time::Duration;
 

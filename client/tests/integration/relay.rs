@@ -23,7 +23,7 @@ fn client(servers: &[&RunningFake]) -> Client {
 }
 
 /// Returns a raw gRPC request that carries its own token.
-fn call<R: Rpc>(message: &R) -> Request<Bytes> {
+pub fn call<R: Rpc>(message: &R) -> Request<Bytes> {
     let mut body = BytesMut::new();
     body.put_u8(0);
     body.put_u32(message.encoded_len() as u32);
@@ -38,7 +38,7 @@ fn call<R: Rpc>(message: &R) -> Request<Bytes> {
         .unwrap()
 }
 
-async fn relay(client: &Client, request: &Request<Bytes>, repeatable: bool) -> Relayed {
+pub async fn relay(client: &Client, request: &Request<Bytes>, repeatable: bool) -> Relayed {
     let deadline = time_limit(Duration::from_secs(5));
     client.relay(request, repeatable, deadline).await.unwrap()
 }

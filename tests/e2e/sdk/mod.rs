@@ -1,6 +1,7 @@
 //! The Rust and Python SDKs against real servers: typed calls, sessions and handles.
 
 mod ldap;
+mod namespaces;
 mod python;
 mod run;
 mod rust;
@@ -55,16 +56,7 @@ impl Fixture {
         std::fs::write(&ca_file, cluster.ca.pem())?;
         let root = cluster.client()?.with_deadline(CALL_TIMEOUT);
         root.write_policy("app", APP_POLICY).await?;
-        let connection = json!({
-            "plugin_name": "postgresql-database-plugin",
-            "connection_url": format!(
-                "postgresql://{{{{username}}}}:{{{{password}}}}@{}/postgres?sslmode=disable",
-                database.address
-            ),
-            "username": "admin",
-            "password": "admin-pw",
-            "allowed_roles": "*",
-        });
+        let connection = connection_config(&database);
         let fixture = Self { cluster, database, root, ca_file };
         let report = json!({"db_name": "pg", "username": "report", "rotation_period": "24h"});
         for (path, data) in [
@@ -143,6 +135,19 @@ impl Fixture {
             .env("PGPORT", self.database.address.port().to_string());
         command
     }
+}
+
+fn connection_config(database: &Postgres) -> Value {
+    json!({
+        "plugin_name": "postgresql-database-plugin",
+        "connection_url": format!(
+            "postgresql://{{{{username}}}}:{{{{password}}}}@{}/postgres?sslmode=disable",
+            database.address
+        ),
+        "username": "admin",
+        "password": "admin-pw",
+        "allowed_roles": "*",
+    })
 }
 
 fn approle(name: &str) -> AuthMethod {

@@ -1,0 +1,100 @@
+//! `NamespaceService` calls. They act on the children of the client's namespace.
+
+use std::collections::BTreeMap;
+
+use tenure_proto::v1;
+
+use crate::{call::Client, error::Error, retry::Idempotency};
+
+impl Client {
+    /// Creates a child namespace, or replaces its metadata.
+    pub async fn write_namespace(
+        &self,
+        name: &str,
+        custom_metadata: BTreeMap<String, String>,
+    ) -> Result<v1::NamespaceInfo, Error> {
+        let request = v1::WriteNamespaceRequest {
+            name: name.to_owned(),
+            custom_metadata,
+        };
+        require_namespace(self.invoke(Idempotency::Once, request).await?.namespace)
+    }
+
+    /// Changes entries of a child namespace's metadata.
+    pub async fn patch_namespace(
+        &self,
+        request: v1::PatchNamespaceRequest,
+    ) -> Result<v1::NamespaceInfo, Error> {
+        require_namespace(self.invoke(Idempotency::Once, request).await?.namespace)
+    }
+
+    /// Returns a child namespace, with a warning if its deletion is delayed.
+    pub async fn read_namespace(&self, name: &str) -> Result<v1::ReadNamespaceResponse, Error> {
+        let name = name.to_owned();
+        self.invoke(Idempotency::Repeatable, v1::ReadNamespaceRequest { name })
+            .await
+    }
+
+    /// Lists all child namespaces, sorted by path.
+    pub async fn list_namespaces(&self) -> Result<Vec<v1::NamespaceInfo>, Error> {
+        self.list_children(v1::NamespaceListing::Unspecified).await
+    }
+
+    /// Lists the child namespaces in which the token has any capability. Only their `relative_path`
+    /// is set. Any valid token can make this call.
+    pub async fn list_visible_namespaces(&self) -> Result<Vec<v1::NamespaceInfo>, Error> {
+        self.list_children(v1::NamespaceListing::Visible).await
+    }
+
+    /// Lists all descendant namespaces, sorted by path.
+    pub async fn scan_namespaces(&self) -> Result<Vec<v1::NamespaceInfo>, Error> {
+        let mut descendants = Vec::new();
+        let mut request = v1::ScanNamespacesRequest::default();
+
+        loop {
+            let page = self
+                .invoke(Idempotency::Repeatable, request.clone())
+                .await?;
+            descendants.extend(page.namespaces);
+            if page.next_page_token.is_empty() {
+                return Ok(descendants);
+            }
+            request.page_token = page.next_page_token;
+        }
+    }
+
+    /// Revokes the tokens and leases of a child namespace, and starts to delete its data. Fails if it
+    /// has children, and succeeds even if it does not exist.
+    pub async fn delete_namespace(&self, name: &str) -> Result<v1::DeleteNamespaceResponse, Error> {
+        let name = name.to_owned();
+        // Not repeatable: a retry could delete a new namespace of the same name.
+        self.invoke(Idempotency::Once, v1::DeleteNamespaceRequest { name })
+            .await
+    }
+
+    async fn list_children(
+        &self,
+        listing: v1::NamespaceListing,
+    ) -> Result<Vec<v1::NamespaceInfo>, Error> {
+        let mut children = Vec::new();
+        let mut request = v1::ListNamespacesRequest {
+            listing: listing.into(),
+            ..v1::ListNamespacesRequest::default()
+        };
+
+        loop {
+            let page = self
+                .invoke(Idempotency::Repeatable, request.clone())
+                .await?;
+            children.extend(page.namespaces);
+            if page.next_page_token.is_empty() {
+                return Ok(children);
+            }
+            request.page_token = page.next_page_token;
+        }
+    }
+}
+
+fn require_namespace(namespace: Option<v1::NamespaceInfo>) -> Result<v1::NamespaceInfo, Error> {
+    namespace.ok_or_else(|| Error::protocol("the server's response has no namespace"))
+}

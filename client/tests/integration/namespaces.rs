@@ -1,0 +1,368 @@
+//! Tests that every call carries its namespace, and that none reaches a server that would ignore it.
+
+use std::{io, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use http::{HeaderMap, Request};
+use http_body_util::Full;
+use prost::bytes::Bytes;
+use tenure_client::{
+    Applied, AuthMethod, Client, Code, Error, ErrorKind, NAMESPACE_HEADER, Secret, proto,
+};
+use tenure_testing::time_limit;
+use tonic::{Status, body::Body};
+
+use crate::{
+    fake::{ROOT, error_status},
+    relay::{call, relay},
+    versioned_server::{Behavior, Protocol, VersionedServer},
+};
+
+const PROTOCOLS: [Protocol; 3] = [
+    Protocol::Grpc,
+    Protocol::WebOverHttp2,
+    Protocol::WebOverHttp1,
+];
+const UNSUPPORTED: [Behavior; 4] = [
+    Behavior::IgnoresNamespaces,
+    Behavior::RejectsNamespaces,
+    Behavior::Upgrading,
+    Behavior::DropsHeader,
+];
+
+#[derive(Clone, Copy, Debug)]
+enum Operation {
+    Read,
+    Write,
+    Login,
+    Watch,
+    KvWatch,
+    KeepAlive,
+    SaveSnapshot,
+    RestoreSnapshot,
+}
+
+impl Operation {
+    const ALL: [Self; 8] = [
+        Self::Read,
+        Self::Write,
+        Self::Login,
+        Self::Watch,
+        Self::KvWatch,
+        Self::KeepAlive,
+        Self::SaveSnapshot,
+        Self::RestoreSnapshot,
+    ];
+
+    async fn run(self, client: &Client) -> Result<(), Error> {
+        match self {
+            Self::Read => client.read("kv/a", &[]).await.map(drop),
+            Self::Write => write(client).await,
+            Self::Login => client.session(AuthMethod::cert("app")).await.map(drop),
+            Self::Watch => client.watch(Default::default()).next().await.map(drop),
+            Self::KvWatch => client.kv_watch(Default::default()).next().await.map(drop),
+            Self::KeepAlive => client
+                .keep_alive()
+                .renew(vec![Default::default()])
+                .await
+                .map(drop),
+            Self::SaveSnapshot => client.save_snapshot().await.map(drop),
+            Self::RestoreSnapshot => client
+                .restore_snapshot(false, || Ok(io::empty()))
+                .await
+                .map(drop),
+        }
+    }
+}
+
+/// Makes a call that is not safe to repeat.
+async fn write(client: &Client) -> Result<(), Error> {
+    client.unmount("kv").await.map(drop)
+}
+
+fn client(servers: &[&VersionedServer]) -> Client {
+    let builder = crate::builder().addresses(servers.iter().map(|server| &server.url));
+    builder
+        .token(Secret::new(ROOT))
+        .namespace("shop")
+        .build()
+        .unwrap()
+}
+
+async fn start(protocol: Protocol, behavior: Behavior) -> (Arc<VersionedServer>, Client) {
+    let server = VersionedServer::start(protocol, behavior).await;
+    let client = client(&[&server]);
+    (server, client)
+}
+
+fn request_in(namespaces: &[&str]) -> Request<Bytes> {
+    let mut request = call(&proto::UnmountRequest::default());
+    for namespace in namespaces {
+        request
+            .headers_mut()
+            .append(NAMESPACE_HEADER, namespace.parse().unwrap());
+    }
+    request
+}
+
+/// Relays a request as a unary call and as a stream, and returns both codes.
+async fn relay_twice(client: &Client, request: Request<Bytes>) -> [Code; 2] {
+    let buffered = relay(client, &request, false).await;
+
+    let request = request.map(|body| Body::new(Full::new(body)));
+    let streamed = client.relay_stream(request).await.unwrap();
+
+    [code(&buffered.headers), code(streamed.headers())]
+}
+
+fn code(headers: &HeaderMap) -> Code {
+    Status::from_header_map(headers).map_or(Code::Ok, |status| status.code())
+}
+
+#[tokio::test]
+async fn every_operation_sends_the_namespace() {
+    for protocol in PROTOCOLS {
+        for operation in Operation::ALL {
+            let (server, client) = start(protocol, Behavior::Current).await;
+            server
+                .state()
+                .failures
+                .push_back(Status::permission_denied("no"));
+
+            operation.run(&client).await.unwrap_err();
+
+            assert_eq!(
+                server.state().calls,
+                ["shop/"],
+                "{protocol:?} {operation:?}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_operation_reaches_a_server_without_namespaces() {
+    for protocol in PROTOCOLS {
+        for behavior in UNSUPPORTED {
+            let (server, client) = start(protocol, behavior).await;
+
+            for operation in Operation::ALL {
+                let error = operation.run(&client).await.unwrap_err();
+
+                assert!(error.is_namespace_unsupported(), "{operation:?}: {error}");
+                assert_eq!(error.code(), Code::FailedPrecondition);
+                assert_eq!(error.applied(), Applied::No);
+                assert!(!error.is_transient());
+            }
+
+            let codes = relay_twice(&client.in_root_namespace(), request_in(&["bank"])).await;
+            assert_eq!(codes, [Code::FailedPrecondition; 2]);
+            assert!(server.state().calls.is_empty(), "{protocol:?} {behavior:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_operation_reaches_an_old_server_after_a_reconnect() {
+    for protocol in PROTOCOLS {
+        for operation in Operation::ALL {
+            let (server, client) = start(protocol, Behavior::Current).await;
+            write(&client).await.unwrap();
+            server.restart(Behavior::IgnoresNamespaces).await;
+
+            let results = join_all((0..4).map(|_| operation.run(&client))).await;
+
+            assert!(
+                server.state().calls.is_empty(),
+                "{protocol:?} {operation:?}"
+            );
+            for error in results.into_iter().map(Result::unwrap_err) {
+                assert!(error.is_namespace_unsupported(), "{operation:?}: {error}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_connection_that_a_root_call_reopened_is_checked() {
+    let (server, client) = start(Protocol::Grpc, Behavior::Current).await;
+    write(&client).await.unwrap();
+    server.restart(Behavior::IgnoresNamespaces).await;
+
+    write(&client.in_root_namespace()).await.unwrap();
+    write(&client).await.unwrap_err();
+    relay_twice(&client, request_in(&["shop"])).await;
+
+    assert_eq!(server.state().calls, [""]);
+}
+
+#[tokio::test]
+async fn each_connection_is_checked_once_and_reopened_without_an_error() {
+    let (server, client) = start(Protocol::Grpc, Behavior::Current).await;
+    let client = client.with_retry_window(Duration::ZERO);
+
+    for _ in 0..3 {
+        write(&client).await.unwrap();
+        write(&client.with_namespace("/bank/eu").unwrap())
+            .await
+            .unwrap();
+
+        assert_eq!(server.state().calls, ["shop/", "bank/eu/"]);
+        assert_eq!(server.state().checks, 1);
+        server.restart(Behavior::Current).await;
+    }
+}
+
+#[tokio::test]
+async fn a_failed_check_is_not_remembered() {
+    let (server, client) = start(Protocol::Grpc, Behavior::Upgrading).await;
+    write(&client).await.unwrap_err();
+
+    server.state().behavior = Behavior::Current;
+
+    write(&client).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_failover_skips_an_old_server() {
+    for operation in Operation::ALL {
+        let current = VersionedServer::start(Protocol::Grpc, Behavior::Current).await;
+        let old = VersionedServer::start(Protocol::Grpc, Behavior::IgnoresNamespaces).await;
+        current.state().failures.extend([
+            error_status(Code::Unavailable, "NO_ACTIVE_NODE", Some("no")),
+            Status::permission_denied("no"),
+        ]);
+
+        let error = operation.run(&client(&[&current, &old])).await.unwrap_err();
+
+        assert_eq!(error.code(), Code::PermissionDenied, "{operation:?}");
+        assert_eq!(old.state().checks, 1);
+        assert!(old.state().calls.is_empty(), "{operation:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_write_fails_over_if_the_check_is_inconclusive() {
+    for behavior in [Behavior::Sealed, Behavior::Hung] {
+        let first = VersionedServer::start(Protocol::Grpc, behavior).await;
+        let second = VersionedServer::start(Protocol::Grpc, Behavior::Current).await;
+        let builder = client(&[&first, &second]).to_builder();
+        let client = builder
+            .read_attempt(Duration::from_millis(200))
+            .build()
+            .unwrap();
+
+        write(&client).await.unwrap();
+
+        assert!(first.state().calls.is_empty());
+        assert_eq!(second.state().calls, ["shop/"]);
+    }
+}
+
+#[tokio::test]
+async fn a_failed_check_does_not_hide_an_unknown_outcome() {
+    let broken = VersionedServer::start(Protocol::Grpc, Behavior::Current).await;
+    let old = VersionedServer::start(Protocol::Grpc, Behavior::IgnoresNamespaces).await;
+    broken
+        .state()
+        .failures
+        .push_back(Status::unavailable("lost"));
+    let client = client(&[&broken, &old]).with_retry_window(Duration::ZERO);
+
+    let deadline = time_limit(Duration::from_secs(5));
+    let result = client.relay(&request_in(&["shop"]), true, deadline).await;
+
+    assert_eq!(result.unwrap_err().applied(), Applied::Maybe);
+}
+
+#[tokio::test]
+async fn calls_to_the_node_or_the_root_are_not_checked() {
+    let (server, client) = start(Protocol::Grpc, Behavior::Sealed).await;
+
+    // The responses are empty, which some of these calls reject.
+    let _ = client.health("").await;
+    let _ = client.seal_status().await;
+    let _ = client.init(1, 1).await;
+    let _ = client.unseal(b"share").await;
+    write(&client.with_namespace("root").unwrap())
+        .await
+        .unwrap();
+
+    assert_eq!(server.state().calls, [""; 5]);
+    assert_eq!(server.state().checks, 0);
+}
+
+#[tokio::test]
+async fn a_relayed_request_keeps_its_own_namespace() {
+    let (server, client) = start(Protocol::Grpc, Behavior::Current).await;
+
+    relay_twice(&client, request_in(&[])).await;
+    relay_twice(&client, request_in(&["bank", "bank/"])).await;
+
+    assert_eq!(server.state().calls, ["", "", "bank/", "bank/"]);
+}
+
+#[tokio::test]
+async fn a_relayed_http_request_keeps_the_header_and_is_not_checked() {
+    let (server, client) = start(Protocol::Grpc, Behavior::IgnoresNamespaces).await;
+    let request = Request::get("/v1/kv/a")
+        .header("content-type", "application/json")
+        .header("connection", "X-Vault-Namespace")
+        .header(NAMESPACE_HEADER, "bank");
+
+    relay_twice(&client, request.body(Bytes::new()).unwrap()).await;
+
+    assert_eq!(server.state().calls, ["bank"; 2]);
+}
+
+#[tokio::test]
+async fn a_relayed_call_reports_a_sealed_node() {
+    let (_server, client) = start(Protocol::Grpc, Behavior::Sealed).await;
+    let client = client.with_retry_window(Duration::ZERO);
+
+    let response = relay(&client, &request_in(&["bank"]), false).await;
+
+    assert_eq!(response.headers["tenure-reason"], "SEALED");
+    assert_eq!(response.headers["tenure-applied"], "no");
+}
+
+#[tokio::test]
+async fn a_malformed_namespace_is_never_sent() {
+    let (server, client) = start(Protocol::Grpc, Behavior::Current).await;
+
+    let built = client.to_builder().namespace("shop/..").build();
+    assert_eq!(built.unwrap_err().kind(), ErrorKind::Config);
+
+    for values in [["a b", "a b"], ["root", "bank"], ["bank", ""]] {
+        let codes = relay_twice(&client, request_in(&values)).await;
+        assert_eq!(codes, [Code::InvalidArgument; 2]);
+    }
+    assert!(server.state().calls.is_empty());
+}
+
+#[tokio::test]
+async fn a_write_is_retried_after_a_namespace_changed() {
+    let (server, client) = start(Protocol::Grpc, Behavior::Current).await;
+    let changed = error_status(Code::Aborted, "NAMESPACE_CHANGED", Some("no"));
+    server.state().failures.push_back(changed);
+
+    write(&client).await.unwrap();
+
+    assert_eq!(server.state().calls, ["shop/"; 2]);
+}
+
+#[tokio::test]
+async fn an_old_server_gets_no_inheritable_quota() {
+    let (server, client) = start(Protocol::Grpc, Behavior::IgnoresNamespaces).await;
+    let client = client.in_root_namespace();
+    let quota = proto::LeaseCountQuota {
+        inheritable: Some(false),
+        ..Default::default()
+    };
+
+    let error = client.write_lease_count_quota(quota).await.unwrap_err();
+    assert!(error.message().contains("inheritable"), "{error}");
+
+    client.write_lease_count("all", "", 1).await.unwrap();
+    assert_eq!(server.state().calls.len(), 1);
+}
