@@ -1,12 +1,6 @@
 import { readFileSync } from "node:fs";
 import { Channel, ChannelCredentials, ClientOptions, credentials, ServiceError } from "@grpc/grpc-js";
 
-// A service that is configured for another namespace must not use the root's secrets.
-const variable = ["TENURE_NAMESPACE", "BAO_NAMESPACE", "VAULT_NAMESPACE"].find((name) => process.env[name]);
-if (variable && !/^[ \t\r\n]*[/ ]*(root)?[/ ]*[ \t\r\n]*$/.test(process.env[variable]!)) {
-  throw new Error(`this client supports only the root namespace; unset ${variable} or set TENURE_NAMESPACE=root`);
-}
-
 const nodes = process.env.TENURE_ADDR!.split(",").map((address) => new URL(address));
 // Use one DNS name that resolves to all nodes, or their IPv4 addresses. Every node's certificate must
 // be valid for `serverName`, or without it, for the first address.

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Metadata, ServiceError, status } from "@grpc/grpc-js";
 import { call, connect, describe } from "./connect";
+import { namespaceMetadata } from "./namespace";
 import { AuthServiceClient, LoginAppRoleResponse } from "./tenure/v1/auth";
 import { Auth, RenewSelfResponse, TokenServiceClient } from "./tenure/v1/token";
 
@@ -10,7 +11,7 @@ const ttlOf = (auth?: Auth) => Number(auth?.leaseDuration?.seconds ?? Infinity) 
 
 /** Keeps a valid token: renews it, and logs in again before its max TTL. */
 export class Session {
-  /** The metadata to send with each call. Read it for every call, because a login replaces it. */
+  /** The metadata with the token and namespace. Read it for every call, because a login replaces it. */
   token = new Metadata();
   private timer?: NodeJS.Timeout;
 
@@ -25,8 +26,10 @@ export class Session {
     const request = { roleId: process.env.ROLE_ID, secretId: process.env.SECRET_ID };
     for (;;) {
       try {
-        const { auth } = await call<LoginAppRoleResponse>((done) => connect(AuthServiceClient).loginAppRole(request, done));
-        this.token = new Metadata();
+        // One check for each login suffices, because only the cluster that passed it accepts the token.
+        const metadata = await namespaceMetadata();
+        const { auth } = await call<LoginAppRoleResponse>((done) => connect(AuthServiceClient).loginAppRole(request, metadata, done));
+        this.token = metadata.clone();
         this.token.set("authorization", `Bearer ${auth?.clientToken}`);
         return this.scheduleRenewal(ttlOf(auth));
       } catch (error) {
