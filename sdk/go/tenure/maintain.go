@@ -94,6 +94,9 @@ func (i *issued[T]) holdUntilReplaced(ctx context.Context, h *Handle[T], issue i
 	defer renewals.close()
 	defer i.owner.leases.Delete(i.leaseID)
 	renewals.spawn(func(ctx context.Context) { i.life.keepRenewed(ctx, s.log, i.renew) })
+	if mayBeInDescendant(i.leaseID, i.owner.accessor) {
+		renewals.spawn(func(ctx context.Context) { i.owner.pollLease(ctx, i.leaseID, i.life) })
+	}
 
 	var ownerReplaced <-chan struct{}
 	if i.leaseID != "" {

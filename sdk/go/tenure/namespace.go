@@ -11,6 +11,8 @@ const maxNamespaceDepth = 8
 var (
 	namespaceName         = regexp.MustCompile(`^[\w-]([\w.-]{0,62}[\w-])?$`)
 	reservedNamespaceName = regexp.MustCompile(`^(?i:root|sys|auth|audit|cubbyhole|identity|api-lock)$`)
+	// namespaceSuffix ends the lease IDs and accessors of every namespace but the root.
+	namespaceSuffix = regexp.MustCompile(`\.[0-9a-f]{32}$`)
 	// nodeMethod matches the methods that belong to no namespace, and must work on a sealed node.
 	nodeMethod = regexp.MustCompile(`^/(grpc\.(health|reflection)\..+|` +
 		`tenure\.v1\.(SealService/(GetSealStatus|Init|Unseal)|ClusterService/Join))$`)
@@ -38,6 +40,11 @@ func (c *Client) namespaceFor(method string) string {
 		return ""
 	}
 	return c.namespace
+}
+
+// mayBeInDescendant reports whether a lease may be outside the namespace of its token's accessor.
+func mayBeInDescendant(leaseID, accessor string) bool {
+	return !strings.HasSuffix(accessor, namespaceSuffix.FindString(leaseID))
 }
 
 // parseNamespace validates and normalizes a path as the server does. source names the setting.

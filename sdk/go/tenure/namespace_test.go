@@ -224,4 +224,22 @@ func testLoginInAParent(t *testing.T, root *Client) {
 	first := must(certificates.Current()).Lease.ID
 	expect(t, child.RevokeLease(ctx, first), nil)
 	eventually(t, "the certificate is replaced", func() bool { return must(certificates.Wait(ctx)).Lease.ID != first })
+
+	must(root.Delete(ctx, "parent/sys/namespaces/child"))
+	eventually(t, "the lease is invalid", func() bool { return errors.Is(errorOf(certificates.Current()), ErrExpired) })
+}
+
+func testMountInAChild(t *testing.T, root *Client) {
+	outer := createNamespace(root, "outer")
+	inner := createNamespace(outer, "inner")
+	session := must(outer.NewSession(ctx, Userpass("ann", "outer").WithMount("staff")))
+	defer session.Close()
+
+	request := mountCA(inner, "pki")
+	request.Mount = "inner/pki"
+	certificates := must(session.MaintainCertificate(ctx, request))
+
+	first := must(certificates.Current()).Lease.ID
+	expect(t, inner.RevokeLease(ctx, first), nil)
+	eventually(t, "the certificate is replaced", func() bool { return must(certificates.Wait(ctx)).Lease.ID != first })
 }

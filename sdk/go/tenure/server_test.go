@@ -33,6 +33,7 @@ func TestAgainstAServer(t *testing.T) {
 		"kv": testKV, "watch": testWatch, "transit": testTransit, "logins": testLogins, "leases": testLeases, "tls": testTLS,
 		"identity tokens": testIdentityTokens, "wrapping": testWrapping, "mfa": testMFA,
 		"namespaces": testNamespaces, "namespace sessions": testNamespaceSessions, "login in a parent": testLoginInAParent,
+		"mount in a child": testMountInAChild,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, root) })
 	}

@@ -18,6 +18,9 @@ const (
 	maxRejectedRetry = 30 * time.Second
 )
 
+// maxLeasePoll is the longest time between two lookups of a lease outside its token's namespace.
+const maxLeasePoll = 10 * time.Second
+
 // Session is a login that renews its token, and logs in again before the token's max TTL or after
 // a revocation. It runs until it or its client is closed.
 type Session struct {
@@ -37,8 +40,9 @@ type Session struct {
 // login is the token from one login.
 type login struct {
 	// client always sends this token.
-	client *Client
-	life   *lifetime
+	client   *Client
+	accessor string
+	life     *lifetime
 	// scope holds the goroutines that renew and watch the token.
 	scope *scope
 	// replaced is closed when the session has a newer login.
@@ -208,6 +212,7 @@ func (s *Session) logIn(ctx context.Context) (*login, error) {
 	}
 	l := &login{
 		client:   s.anonymous.WithToken(info.Token),
+		accessor: info.Accessor,
 		life:     newLifetime(requestedAt, ttl, info.Renewable),
 		scope:    s.scope.child(),
 		replaced: make(chan struct{}),
@@ -215,7 +220,7 @@ func (s *Session) logIn(ctx context.Context) (*login, error) {
 	l.scope.spawn(func(ctx context.Context) { l.life.keepRenewed(ctx, s.log, l.renew) })
 	// Start the watch before the token has leases, so that it misses no revocation.
 	tried := make(chan struct{})
-	if l.scope.spawn(func(ctx context.Context) { l.watchRevocations(ctx, info.Accessor, tried) }) {
+	if l.scope.spawn(func(ctx context.Context) { l.watchRevocations(ctx, tried) }) {
 		sleep(ctx, l.client.transport.attemptTimeout, tried)
 	}
 	// Another login would yield another unusable token, so this one counts as failed.
@@ -237,11 +242,11 @@ func (l *login) renew(ctx context.Context) (time.Duration, error) {
 
 // watchRevocations reports the revocation of the token and of its leases. Without it, the next
 // renewal does. It closes tried once its first attempt has succeeded or failed.
-func (l *login) watchRevocations(ctx context.Context, accessor string, tried chan struct{}) {
+func (l *login) watchRevocations(ctx context.Context, tried chan struct{}) {
 	var once sync.Once
 	markTried := func() { once.Do(func() { close(tried) }) }
 	defer markTried()
-	watch := l.client.WatchLeases(ctx, &tenurev1.WatchRequest{Accessor: accessor, EndsOnly: true})
+	watch := l.client.WatchLeases(ctx, &tenurev1.WatchRequest{Accessor: l.accessor, EndsOnly: true})
 	defer watch.Close()
 	watch.stream.timeout = l.client.transport.attemptTimeout
 	for delays := (backoff{firstRetry}); ; {
@@ -279,11 +284,33 @@ func (l *login) watchRevocations(ctx context.Context, accessor string, tried cha
 // checkLeases finds the leases that were revoked, or lost in a restore, while there was no watch.
 func (l *login) checkLeases(ctx context.Context) {
 	l.leases.Range(func(id, life any) bool {
-		lease, err := l.client.LookupLease(ctx, id.(string))
-		// A revoked lease has no TTL until its credential has been deleted.
-		if errors.Is(err, ErrNotFound) || (err == nil && lease.TTL == 0) {
+		if showsRevocation(l.client.LookupLease(ctx, id.(string))) {
 			life.(*lifetime).invalidate()
 		}
 		return true
 	})
+}
+
+// pollLease reports the revocation of a lease in a descendant of the token's namespace. The watch may
+// not cover that namespace, and reports no events for its deletion.
+func (l *login) pollLease(ctx context.Context, id string, life *lifetime) {
+	// The ID selects the namespace. Naming a deleted one would look like a policy's denial.
+	root := &Client{transport: l.client.transport, token: l.client.token}
+
+	for delays := (backoff{firstRetry}); sleep(ctx, delays.next(maxLeasePoll), nil); {
+		if showsRevocation(root.LookupLease(ctx, id)) {
+			life.invalidate()
+			return
+		}
+	}
+}
+
+// showsRevocation reports whether the result of a lookup proves that the lease is revoked.
+func showsRevocation(lease Lease, err error) bool {
+	if err != nil {
+		return errors.Is(err, ErrNotFound) || errors.Is(err, ErrInvalidToken)
+	}
+
+	// A revoked lease has no TTL until its credential has been deleted.
+	return lease.TTL == 0
 }

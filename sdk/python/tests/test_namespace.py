@@ -194,6 +194,25 @@ class NamespaceServerTest(ScriptedTest):
         self.assertEqual(session.client.renew_self(3600).ttl, 3600)
         self.assertEqual(session.track_secret("owner").current().data, {"name": "child"})
 
+        create_pki(child, "pki")
+        child.patch("pki/roles/orders", {"generate_lease": True})
+        certificates = session.tls_source("orders", "a.svc.internal").certificates
+
+        self.root.delete("parent/sys/namespaces/child")
+        eventually(lambda: error_of(certificates.current, tenure.ExpiredError))
+
+    def test_a_revoked_lease_of_a_mount_in_a_child_is_replaced(self) -> None:
+        outer = create_namespace(self.root, "outer")
+        inner = create_namespace(outer, "inner")
+        create_pki(inner, "pki")
+        inner.patch("pki/roles/orders", {"generate_lease": True})
+        source = outer.session(USER).tls_source("orders", "a.svc.internal", mount="inner/pki")
+        first = source.certificates.current().serial_number
+
+        inner.write("sys/leases/revoke-prefix/pki")
+
+        eventually(lambda: source.certificates.current().serial_number != first)
+
     def test_asyncio_uses_the_variable(self) -> None:
         create_namespace(self.root, "aio")
 

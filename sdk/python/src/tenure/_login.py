@@ -259,6 +259,18 @@ def _is_final(error: TenureError) -> bool:
     return error.code in _REJECTIONS and not isinstance(error, NamespaceUnsupportedError)
 
 
+def is_lease_revoked(client: Client, lease_id: str) -> bool | None:
+    """Returns whether a lookup proves a revocation, or `None` if the cluster is unavailable."""
+    request = lease_pb2.LookupLeaseRequest(lease_id=lease_id)
+    try:
+        lease = client.call(request, lease_pb2.LookupLeaseResponse).lease
+    except TenureError as error:
+        return isinstance(error, NotFoundError | InvalidTokenError) if _is_final(error) else None
+
+    # A revoked lease has no time left until its credential has been deleted.
+    return lease.HasField("ttl") and not lease.ttl.ToNanoseconds()
+
+
 class RevocationWorker(Worker):
     """Reports the revocation of a token and of its leases. Without it, the next renewal does."""
 
@@ -308,15 +320,10 @@ class RevocationWorker(Worker):
         """Looks up the unchecked leases. After a failure, the watch's next message resumes this."""
         while self._unchecked and not self.is_stopped:
             lease_id, lifetime = self._unchecked[-1]
-            request = lease_pb2.LookupLeaseRequest(lease_id=lease_id)
-            try:
-                lease = self._login.client.call(request, lease_pb2.LookupLeaseResponse).lease
-                # A revoked lease has no time left until its credential has been deleted.
-                is_revoked = lease.HasField("ttl") and not lease.ttl.ToNanoseconds()
-            except TenureError as error:
-                if not _is_final(error):
-                    return
-                is_revoked = isinstance(error, NotFoundError)
+            is_revoked = is_lease_revoked(self._login.client, lease_id)
+            if is_revoked is None:
+                return
+
             self._unchecked.pop()
             if is_revoked:
                 lifetime.invalidate()

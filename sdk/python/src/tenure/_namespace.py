@@ -10,6 +10,8 @@ from ._errors import ConfigError
 _DEPTH_MAX = 8
 _NAME = re.compile(r"[\w-]([\w.-]{0,62}[\w-])?", re.ASCII)
 _RESERVED = ("root", "sys", "auth", "audit", "cubbyhole", "identity", "api-lock")
+# The end of the lease IDs and accessors of every namespace but the root.
+_SUFFIX = re.compile(r"\.[0-9a-f]{32}$")
 
 
 def parse_namespace(text: str | None, variable: str | None = None) -> str:
@@ -30,6 +32,12 @@ def namespace_from_env() -> str:
         if value := os.environ.get(variable):
             return parse_namespace(value, variable)
     return ""
+
+
+def may_be_in_descendant(lease_id: str, accessor: str) -> bool:
+    """Returns whether a lease may be outside the namespace of its token's accessor."""
+    suffix = _SUFFIX.search(lease_id)
+    return suffix is not None and not accessor.endswith(suffix[0])
 
 
 def _find_problem(names: list[str]) -> str | None:

@@ -14,7 +14,8 @@ from ._credentials import AwsCredential, DatabaseCredential, IdentityToken
 from ._errors import ConfigError, InvalidTokenError, NamespaceUnsupportedError, TenureError
 from ._handle import HandleWorker, T
 from ._lifetime import Lifetime
-from ._login import Login, LoginWorker
+from ._login import Login, LoginWorker, is_lease_revoked
+from ._namespace import may_be_in_descendant
 from ._pki import Certificate
 from ._watch import KvWatch
 from ._worker import Retry
@@ -27,8 +28,10 @@ log = logging.getLogger("tenure")
 Credential = DatabaseCredential | AwsCredential | Certificate | IdentityToken
 C = TypeVar("C", bound=Credential)
 
-# The maximum time between two reads of a secret that cannot be watched.
+# The maximum time between two reads of a secret or lease that cannot be watched.
 _POLL_MAX_S = 10.0
+# A lookup runs in the thread that renews the lease, and must not delay a renewal for long.
+_LOOKUP_TIMEOUT_S = 1.0
 _REJECTIONS = (
     StatusCode.NOT_FOUND,
     StatusCode.PERMISSION_DENIED,
@@ -64,6 +67,23 @@ class _Issued(Generic[C]):
             with owner.leases_lock:
                 owner.leases[lease.id] = self.lifetime
 
+        # The token's watch may not cover a descendant, and reports no events for its deletion.
+        self.next_lookup = Retry()
+        if not may_be_in_descendant(self.lease_id, owner.info.accessor):
+            self.next_lookup.at = math.inf
+
+    def look_up_if_due(self) -> None:
+        if not self.next_lookup.is_due():
+            return
+
+        # The ID selects the namespace. Naming a deleted one would look like a policy's denial.
+        root = self.owner.client.with_namespace("").with_timeout(_LOOKUP_TIMEOUT_S)
+        if is_lease_revoked(root, self.lease_id):
+            self.lifetime.invalidate()
+            self.next_lookup.at = math.inf
+        else:
+            self.next_lookup.postpone(_POLL_MAX_S)
+
     def renew(self, timeout: float) -> float:
         return self.owner.client.with_timeout(timeout).renew_lease(self.lease_id).ttl
 
@@ -91,6 +111,7 @@ class CredentialUpdater(HandleWorker[C]):
 
     def step(self) -> float:
         self._issued.lifetime.renew_if_due(self._issued.renew)
+        self._issued.look_up_if_due()
         # A late renewal, of the lease or of its token, makes an expired credential valid again.
         self.changed.notify()
         login = self.session.login
@@ -98,7 +119,9 @@ class CredentialUpdater(HandleWorker[C]):
             self._attempted_with, self._retry = login, Retry()
         if time.monotonic() >= self._replace_at(login):
             self._replace(login)
-        return min(self._issued.lifetime.renew_at, self._replace_at(login))
+
+        issued = self._issued
+        return min(issued.lifetime.renew_at, issued.next_lookup.at, self._replace_at(login))
 
     def _replace_at(self, login: Login) -> float:
         issued = self._issued
