@@ -2,6 +2,11 @@
 
 /// Maximum tokens in one watch. Matches the server's limit.
 pub const WATCH_TOKENS_MAX: usize = 1_000;
+/// Maximum namespaces in which clients' tokens and leases are cached. Each takes up to two streams,
+/// of which a server allows 64 for a token and 256 on a connection.
+pub const WATCHED_NAMESPACES_MAX: usize = 48;
+/// Maximum time that a client's check for namespace support waits for the cluster.
+pub const NAMESPACE_CHECK_MS_MAX: u64 = 500;
 /// Minimum interval between restarts of a watch to add tokens.
 pub const LIFETIMES_WATCH_PACE_MS: u64 = 250;
 /// Delay before a rejected watch is retried.

@@ -9,8 +9,10 @@ use tokio::sync::watch;
 /// The current auto-auth login.
 #[derive(Debug)]
 pub struct Session {
-    /// A client that uses the token.
+    /// A client that uses the token, in the token's own namespace.
     pub client: Client,
+    /// The namespace that templates read. A token that the agent was given can belong to another.
+    pub secrets_namespace: String,
     /// The token, for forwarded requests.
     pub token: Secret,
     /// The token's accessor. Empty for a batch token.

@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use tenure_client::Secret;
-use tenure_core::types::namespace;
 use tenure_edge::config::defaults::{DAY, HOUR, SECOND};
-use tenure_edge::config::keys::UnsupportedKey::RejectedUnlessRoot;
 use tenure_edge::config::keys::{
-    KeyTable, ValueType, default_false, format_duration, key, no_default, required,
+    KeyTable, TEXT, ValueType, default_false, format_duration, key, no_default, required,
 };
 use tenure_edge::config::{ConfigError, Section, as_string};
 
 use super::methods::Method;
+use crate::config::namespace;
 use crate::sink::config::{SinkConfig, WRAP_TTL};
 
 /// Default minimum and maximum backoff after a failed login, as in Vault.
@@ -66,6 +65,12 @@ pub const METHOD: KeyTable = KeyTable {
             "Path where the auth method is enabled.",
         ),
         key(
+            "namespace",
+            TEXT,
+            || "the vault stanza's namespace".into(),
+            "Namespace of logins and templates. `-namespace` and `TENURE_NAMESPACE` override it.",
+        ),
+        key(
             "config",
             ValueType::Stanza,
             no_default,
@@ -98,7 +103,7 @@ pub const METHOD: KeyTable = KeyTable {
              for requests.",
         ),
     ],
-    unsupported: &[("namespace", RejectedUnlessRoot(namespace::UNSUPPORTED))],
+    unsupported: &[],
 };
 
 /// The `auto_auth` configuration.
@@ -117,6 +122,8 @@ pub struct MethodConfig {
     pub method: Method,
     /// `mount_path`, relative to `auth/`.
     pub mount: String,
+    /// `namespace`, as configured. The cluster's configuration has the one in effect.
+    pub namespace: Option<String>,
     /// `min_backoff`.
     pub min_backoff: Duration,
     /// `max_backoff`.
@@ -181,6 +188,7 @@ impl MethodConfig {
         Self {
             method: Method::from_token(token),
             mount: "token".to_owned(),
+            namespace: None,
             min_backoff: MIN_BACKOFF,
             max_backoff: MAX_BACKOFF,
             exit_on_err: false,
@@ -192,6 +200,7 @@ impl MethodConfig {
     fn read(kind: &str, section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
         let mut section = section.with_table(&METHOD).without_empty_strings();
         let mount = section.parse("mount_path", |value| parse_mount_path(&as_string(value)?))?;
+        let namespace = namespace::read(&mut section)?;
         let config = section.block("config")?;
         let method = Method::read(kind, &section, config, warnings)?;
 
@@ -220,6 +229,7 @@ impl MethodConfig {
         Ok(Self {
             mount: mount.map_or_else(|| kind.to_owned(), |configured| configured.value),
             method,
+            namespace,
             min_backoff,
             max_backoff,
             exit_on_err,

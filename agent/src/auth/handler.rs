@@ -191,10 +191,10 @@ impl AuthHandler {
             LoginCredentials::Token(token) => {
                 let authenticated = client.with_token(token).map_err(error_text)?;
                 let found = authenticated.lookup_self().await.map_err(error_text)?;
-                check_namespace(&found)?;
+                let token = Token::from_lookup(&authenticated, found).map_err(error_text)?;
 
                 tracing::info!("authentication successful, sending token to sinks");
-                return Ok(Login::Unwrapped(Token::from_lookup(authenticated, found)));
+                return Ok(Login::Unwrapped(token));
             }
         };
 
@@ -250,6 +250,7 @@ impl AuthHandler {
         }
 
         let session = Session {
+            secrets_namespace: client.namespace().to_owned(),
             client: login.client,
             token: Secret::new(auth.client_token),
             accessor: auth.accessor,
@@ -263,7 +264,7 @@ impl AuthHandler {
         let connected = self.method.method.connect(client);
         let client = connected.as_ref().unwrap_or(client);
         let (authenticated, info) = resume::find(client, &self.method.mount, &self.sinks).await?;
-        Some(Token::from_lookup(authenticated, info))
+        Token::from_lookup(&authenticated, info).ok()
     }
 
     /// Returns whether this is the token last published to the sinks. The published session cannot
@@ -317,11 +318,13 @@ impl AuthHandler {
     /// Publishes the session with a new client. This cannot fail, because the token was usable before.
     fn move_to_client(&self, session: Arc<Session>, client: Client) -> Arc<Session> {
         let client = self.method.method.connect(&client).unwrap_or(client);
-        let Ok(client) = client.with_token(session.token.clone()) else {
+        let client = client.with_namespace(session.client.namespace());
+        let Ok(client) = client.and_then(|client| client.with_token(session.token.clone())) else {
             return session;
         };
         let session = Arc::new(Session {
             client,
+            secrets_namespace: session.secrets_namespace.clone(),
             token: session.token.clone(),
             accessor: session.accessor.clone(),
             is_use_limited: session.is_use_limited,
@@ -424,30 +427,17 @@ impl Token {
     }
 
     /// Creates a token from the lookup of an existing one.
-    fn from_lookup(client: Client, info: proto::TokenInfo) -> Self {
+    fn from_lookup(client: &Client, info: proto::TokenInfo) -> Result<Self, Error> {
         let session = Session {
-            client,
+            client: client.with_namespace(&info.namespace_path)?,
+            secrets_namespace: client.namespace().to_owned(),
             token: Secret::new(info.id),
             accessor: info.accessor,
             is_use_limited: info.num_uses.is_some(),
             initial_ttl: info.ttl.and_then(|ttl| ttl.try_into().ok()),
         };
-        Self::new(session, info.renewable)
+        Ok(Self::new(session, info.renewable))
     }
-}
-
-/// Rejects a namespace's token. The agent's watches run in the root namespace, where the token is
-/// invalid, so the agent would log in and fetch new credentials in a loop.
-fn check_namespace(info: &proto::TokenInfo) -> Result<(), String> {
-    if info.namespace_path.is_empty() {
-        return Ok(());
-    }
-
-    Err(format!(
-        "the token belongs to the namespace {0}, but the agent and `tenure run` need a token of \
-         the root namespace; use one whose policy grants the paths under {0}",
-        info.namespace_path
-    ))
 }
 
 /// Returns the message for a failed login.

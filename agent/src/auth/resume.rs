@@ -13,7 +13,8 @@ use crate::sink::config::SinkConfig;
 /// The group and other write permission bits.
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 
-/// Returns a valid token from a sink, if it was issued by a login at this mount.
+/// Returns a valid token from a sink, if it was issued by a login at this mount, in the client's
+/// namespace.
 pub(super) async fn find(
     client: &Client,
     mount: &str,
@@ -31,8 +32,11 @@ pub(super) async fn find(
             continue;
         };
         match authenticated.lookup_self().await {
-            // A namespace can have a mount with the same path.
-            Ok(info) if info.namespace_path.is_empty() && info.path.starts_with(&login_prefix) => {
+            // Another namespace can have a mount with the same path.
+            Ok(info)
+                if info.namespace_path == client.namespace()
+                    && info.path.starts_with(&login_prefix) =>
+            {
                 return Some((authenticated, info));
             }
             Ok(_) | Err(_) => {}

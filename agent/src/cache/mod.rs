@@ -2,7 +2,7 @@
 //! long as they are valid.
 //!
 //! The cache must never serve a token or lease that it knows is expired or revoked, and must serve
-//! a response only for an identical request with the same token.
+//! a response only for an identical request with the same token and namespace.
 
 mod key;
 mod metrics;
@@ -49,14 +49,21 @@ pub enum Revocation {
     Accessor(String),
     /// A lease.
     Lease(String),
-    /// The leases under a path, and the tokens issued there. The path starts at the root namespace.
-    Prefix(String),
+    /// The leases under a path, and the tokens issued there.
+    Prefix {
+        /// The namespace at the start of the request's path.
+        namespace: String,
+        /// The path in that namespace.
+        prefix: String,
+    },
+    /// All tokens and leases of a deleted namespace. The path is relative to the request's header.
+    Namespace(String),
 }
 
 /// The entries that a cache-clear request removes.
 #[derive(Debug)]
 pub enum ClearTarget {
-    /// Responses to requests for this path.
+    /// Responses to requests for this path, which starts at the root namespace.
     RequestPath(String),
     /// This lease.
     Lease(String),
@@ -72,7 +79,11 @@ pub enum ClearTarget {
 pub struct CacheableRequest<'a> {
     /// Its cache key.
     pub key: Key,
-    /// Its path, in a form that is safe to log.
+    /// Whether the response may be served again. If not, it is only tracked.
+    pub is_reusable: bool,
+    /// The namespace of the response's lease or token.
+    pub namespace: &'a str,
+    /// Its path from the root namespace, in a form that is safe to log.
     pub path: &'a str,
     /// Its HTTP method.
     pub method: &'a str,
@@ -182,6 +193,7 @@ impl Cache {
             response: CachedResponse::new(response, info.ttl_location.clone()),
             credential,
             owner,
+            namespace: request.namespace.into(),
             path: path.into(),
             method: method.into(),
             expires_at,
@@ -195,7 +207,7 @@ impl Cache {
         let is_key_taken = store
             .find(&request.key, now)
             .is_some_and(|first| first.credential != entry.credential);
-        let key = if is_key_taken || !info.is_reusable() {
+        let key = if is_key_taken || !request.is_reusable {
             self.unserved_key(&entry.credential)
         } else {
             request.key
@@ -219,8 +231,8 @@ impl Cache {
         }
     }
 
-    /// Evicts the entries that a request has revoked.
-    pub fn evict_revoked(&self, revocation: &Revocation, own_token: Option<&Secret>) {
+    /// Evicts the entries that a request has revoked. `header` is the namespace in its header.
+    pub fn evict_revoked(&self, revocation: &Revocation, header: &str, own_token: Option<&Secret>) {
         let removed = match revocation {
             Revocation::OwnToken => {
                 own_token.map_or_else(Vec::new, |token| self.remove_token(token))
@@ -232,13 +244,23 @@ impl Cache {
             }
             Revocation::Accessor(accessor) => self.remove_accessor(accessor),
             Revocation::Lease(id) => self.store().remove_lease(id),
-            Revocation::Prefix(prefix) => self.remove_prefix(prefix, own_token),
+            Revocation::Prefix { namespace, prefix } => {
+                self.remove_prefix(&format!("{header}{namespace}"), prefix, own_token)
+            }
+            Revocation::Namespace(path) => {
+                let deleted = format!("{header}{path}");
+                self.store()
+                    .remove_all(|entry| *entry.namespace == *deleted)
+            }
         };
 
         // Log even if nothing was removed, because the watch may have reported the revocation
         // first.
         match revocation {
-            Revocation::Lease(_) | Revocation::Prefix(_) | Revocation::Accessor(_) => {
+            Revocation::Lease(_)
+            | Revocation::Prefix { .. }
+            | Revocation::Namespace(_)
+            | Revocation::Accessor(_) => {
                 debug!(target: LOG, "cancelling context of index attached to accessor");
             }
             Revocation::OwnToken | Revocation::Token(_) | Revocation::Orphaning(_) => {
@@ -254,16 +276,20 @@ impl Cache {
     /// Stops serving everything under a revoked prefix. Without sudo, a caller revokes only its own
     /// leases, and the response does not say which case applied. Other callers' entries are
     /// therefore renewed until the cluster reports their revocation.
-    fn remove_prefix(&self, prefix: &str, caller: Option<&Secret>) -> Vec<RemovedEntry> {
+    fn remove_prefix(
+        &self,
+        namespace: &str,
+        prefix: &str,
+        caller: Option<&Secret>,
+    ) -> Vec<RemovedEntry> {
         let caller = caller.map(|token| self.keys.for_token(token));
         let mut store = self.store();
-        let under_prefix =
-            store.remove_all(|entry| is_issued_under(&entry.credential, &entry.path, prefix));
+        let under_prefix = store.remove_all(|entry| is_issued_under(entry, namespace, prefix));
         let (mut removed, others): (Vec<_>, Vec<_>) =
             under_prefix.into_iter().partition(|(_, entry)| {
                 entry.owner == caller
                     && matches!(entry.credential, CachedCredential::Lease(_))
-                    && is_issued_under(&entry.credential, &entry.path, prefix)
+                    && is_issued_under(entry, namespace, prefix)
             });
         for (_, entry) in others {
             removed.extend(store.insert(self.unserved_key(&entry.credential), entry));

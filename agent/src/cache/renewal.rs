@@ -34,7 +34,10 @@ impl Cache {
             life: None,
             renewable: !is_batch,
         };
-        let tracked = self.lifetimes.track_token(&session.token, &accessor, terms);
+        let namespace = session.client.namespace();
+        let tracked = self
+            .lifetimes
+            .track_token(namespace, &session.token, &accessor, terms);
         if let Err(error) = tracked {
             debug!(target: LOG, %error, "failed to track the auto-auth token");
         }
@@ -45,6 +48,13 @@ impl Cache {
     pub fn find_accessor(&self, token: &Secret) -> Option<String> {
         let token_hash = self.keys.for_token(token);
         self.store().find_accessor(&token_hash)
+    }
+
+    /// Returns whether the revocation of a lease or token in `namespace` can be watched. `caller` is
+    /// the accessor of the request's token.
+    pub fn can_watch(&self, leased: &Leased, namespace: &str, caller: Option<&str>) -> bool {
+        let owner = caller.filter(|_| matches!(leased, Leased::Lease { .. }));
+        self.lifetimes.can_watch(namespace, owner)
     }
 
     /// Starts renewing the lease or token in a response.
@@ -68,9 +78,12 @@ impl Cache {
                     token, accessor, ..
                 },
                 _,
-            ) => self.lifetimes.track_token(token, accessor, terms),
+            ) => self
+                .lifetimes
+                .track_token(request.namespace, token, accessor, terms),
             (Leased::Lease { id }, Some(accessor)) => {
-                self.lifetimes.track_lease(accessor, id, terms)
+                self.lifetimes
+                    .track_lease(request.namespace, accessor, id, terms)
             }
             (Leased::Lease { .. }, None) => return,
         };
@@ -195,6 +208,8 @@ mod tests {
     fn cache_token(cache: &Cache, request: &str, token: &str, parent: Option<&Secret>) {
         let request_info = CacheableRequest {
             key: cache.request_key(&[request.as_bytes()]),
+            is_reusable: true,
+            namespace: "",
             path: "/v1/auth/token/create",
             method: "POST",
             token: parent,
@@ -227,6 +242,7 @@ mod tests {
         let cache = cache();
         let name = |token: &str| {
             cache.track_session(&Session {
+                secrets_namespace: String::new(),
                 is_use_limited: false,
                 initial_ttl: None,
                 client: unreachable_client(),

@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, StatusCode, header::AGE};
 use tenure_client::{Relayed, Secret};
-use tenure_core::types::NamespaceId;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
@@ -56,15 +55,6 @@ pub struct LeaseInfo {
     pub renewable: bool,
     /// The location of the TTL in the body.
     pub ttl_location: TtlLocation,
-}
-
-impl LeaseInfo {
-    /// Returns whether the response may be served again. The agent watches only the root namespace, so
-    /// it could miss the revocation of another namespace's lease or token.
-    pub fn is_reusable(&self) -> bool {
-        let (Leased::Lease { id } | Leased::Token { accessor: id, .. }) = &self.leased;
-        self.renewable && NamespaceId::split_suffix(id).1.is_root()
-    }
 }
 
 /// A cached response.

@@ -26,7 +26,9 @@ pub struct Entry {
     pub credential: CachedCredential,
     /// The token that created it, and whose revocation also revokes it.
     pub owner: Option<TokenHash>,
-    /// The request's path, in a form that is safe to log.
+    /// The namespace of the lease or token.
+    pub namespace: Arc<str>,
+    /// The request's path from the root namespace, in a form that is safe to log.
     pub path: Arc<str>,
     /// The request's HTTP method.
     pub method: Arc<str>,

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use tenure_client::{Builder, Client, Secret};
-use tenure_core::{hcl::NodeKind, types::namespace};
+use tenure_core::hcl::NodeKind;
 use tenure_edge::config::{
     ApiUrl, ConfigError, Environment, HostPort, Section, Value, as_bool, as_string, defaults,
 };
 
 use super::address::ServerAddress;
 use super::options::{Options, from_env};
-use super::{keys, override_with};
+use super::{keys, namespace, override_with};
 use crate::limits::CLUSTER_CALL_MS_MAX;
 
 /// How the agent connects to the cluster.
@@ -20,6 +20,8 @@ use crate::limits::CLUSTER_CALL_MS_MAX;
 pub struct ClusterConfig {
     /// `address`: one or more URLs, tried in order.
     pub addresses: Vec<ServerAddress>,
+    /// The namespace of logins and templates, such as `shop/eu/`. The root's path is empty.
+    pub namespace: String,
     /// `ca_cert`: a PEM file of CA certificates.
     pub ca_cert: Option<PathBuf>,
     /// `ca_path`: a directory of such files.
@@ -38,6 +40,7 @@ pub struct ClusterConfig {
 #[derive(Default)]
 pub(super) struct Draft {
     addresses: Option<Vec<ServerAddress>>,
+    namespace: Option<String>,
     ca_cert: Option<PathBuf>,
     ca_path: Option<PathBuf>,
     client_cert: Option<PathBuf>,
@@ -57,6 +60,8 @@ impl Draft {
         if let Some(configured) = section.parse("address", parse_addresses)? {
             self.addresses = Some(configured.value);
         }
+
+        override_with(&mut self.namespace, namespace::read(&mut section)?);
 
         for (key, slot) in [
             ("ca_cert", &mut self.ca_cert),
@@ -97,9 +102,11 @@ impl Draft {
         self,
         options: &Options,
         env: &Environment,
+        method_namespace: Option<&str>,
         warnings: &mut Vec<String>,
     ) -> Result<ClusterConfig, ConfigError> {
-        from_env(env, "NAMESPACE", namespace::check_variable)?;
+        let configured = self.namespace.as_deref();
+        let namespace = namespace::select(options, env, method_namespace, configured, warnings)?;
 
         let path = |variable| from_env(env, variable, |text| Ok(PathBuf::from(text)));
         let parse_flag = |text: &str| {
@@ -167,6 +174,7 @@ impl Draft {
         let tls_server_name = options.tls_server_name.clone();
         Ok(ClusterConfig {
             addresses,
+            namespace,
             ca_cert: options.ca_cert.clone().or(path("CACERT")?).or(self.ca_cert),
             ca_path: options.ca_path.clone().or(path("CAPATH")?).or(self.ca_path),
             ca_pem: from_env(env, "CACERT_BYTES", parse_string)?,
@@ -225,6 +233,7 @@ impl ClusterConfig {
         let addresses = self.addresses.iter().map(ToString::to_string);
         let mut builder = Client::builder()
             .addresses(addresses)
+            .namespace(self.namespace.as_str())
             .deadline(Duration::from_millis(CLUSTER_CALL_MS_MAX));
         if self.never_retry {
             builder = builder.retry_window(Duration::ZERO);
@@ -235,13 +244,17 @@ impl ClusterConfig {
     }
 
     /// Returns the variables with which a template's command can reach the cluster, as in Vault Agent.
-    pub(super) fn environment(&self) -> Vec<(&'static str, OsString)> {
+    pub(crate) fn environment(&self) -> Vec<(&'static str, OsString)> {
         let variables = [
             (
                 "VAULT_ADDR",
                 self.addresses
                     .first()
                     .map(|address| address.to_string().into()),
+            ),
+            (
+                "VAULT_NAMESPACE",
+                self.namespace.strip_suffix('/').map(OsString::from),
             ),
             ("VAULT_CACERT", self.ca_cert.clone().map(OsString::from)),
             ("VAULT_CAPATH", self.ca_path.clone().map(OsString::from)),

@@ -1,8 +1,7 @@
 //! The top-level and `vault` configuration keys. `docs/reference/agent-configuration.md` is
 //! generated from these tables and those of the other stanzas, which are listed here.
 
-use tenure_core::types::namespace;
-use tenure_edge::config::keys::UnsupportedKey::{Ignored, RejectedUnlessRoot};
+use tenure_edge::config::keys::UnsupportedKey::Ignored;
 use tenure_edge::config::keys::{
     KeyTable, LOG_FORMAT, LOG_LEVEL, PATH, TEXT, UnsupportedKeys, ValueType, default_false, key,
     no_default,
@@ -67,7 +66,7 @@ pub const TOP: KeyTable = KeyTable {
             "api_proxy",
             ValueType::Stanza,
             no_default,
-            "Selects the token used for forwarded requests.",
+            "Selects the token and namespace of forwarded requests.",
         ),
         key(
             "template",
@@ -142,15 +141,20 @@ pub const CLUSTER: KeyTable = KeyTable {
     about: "Address and TLS settings of the cluster. `tenure` is an alias. Command-line flags \
          override the environment (`TENURE_ADDR`, `TENURE_CACERT`, `TENURE_CAPATH`, \
          `TENURE_CACERT_BYTES`, `TENURE_CLIENT_CERT`, `TENURE_CLIENT_KEY`, \
-         `TENURE_TLS_SERVER_NAME`, and their `VAULT_` equivalents), which overrides the \
-         file. The agent does not start if `TENURE_NAMESPACE`, or else its `BAO_` or `VAULT_` \
-         equivalent, names a namespace other than `root`.",
+         `TENURE_TLS_SERVER_NAME`, `TENURE_NAMESPACE`, and their `VAULT_` equivalents), which \
+         overrides the file.",
     keys: &[
         key(
             "address",
             ValueType::Text("URL, or a list or comma-separated string of URLs"),
             || "https://127.0.0.1:8200".into(),
             "Server addresses: `https://`, `http://`, or `unix://` and the path of a socket. If one is unreachable, the agent tries the next.",
+        ),
+        key(
+            "namespace",
+            TEXT,
+            || "root".into(),
+            "Namespace of logins and templates, unless the auth method sets one.",
         ),
         key(
             "ca_cert",
@@ -195,13 +199,10 @@ pub const CLUSTER: KeyTable = KeyTable {
             "Retry settings for failed calls.",
         ),
     ],
-    unsupported: &[
-        ("namespace", RejectedUnlessRoot(namespace::UNSUPPORTED)),
-        (
-            "tls_min_version",
-            Ignored("TLS 1.2 and 1.3 are always supported"),
-        ),
-    ],
+    unsupported: &[(
+        "tls_min_version",
+        Ignored("TLS 1.2 and 1.3 are always supported"),
+    )],
 };
 
 /// Keys of `vault { retry { … } }`.

@@ -5,6 +5,7 @@
 mod address;
 mod cluster;
 pub mod keys;
+pub(crate) mod namespace;
 mod options;
 
 #[cfg(test)]
@@ -185,7 +186,11 @@ impl Draft {
         let format = options.log_format.or(format);
         let format = format.or(self.log_format.map(|configured| configured.value));
 
-        let cluster = self.cluster.finish(options, env, &mut self.warnings)?;
+        let method = self.auto_auth.as_ref().map(|auth| &auth.method);
+        let method_namespace = method.and_then(|method| method.namespace.as_deref());
+        let cluster = self
+            .cluster
+            .finish(options, env, method_namespace, &mut self.warnings)?;
         if let Some(auto_auth) = &mut self.auto_auth
             && let Method::Cert(method) = &mut auto_auth.method.method
         {

@@ -17,6 +17,8 @@ pub struct Options {
     pub exit_after_auth: Option<bool>,
     /// `-address`: comma-separated server URLs.
     pub address: Option<String>,
+    /// `-namespace`.
+    pub namespace: Option<String>,
     /// `-ca-cert`.
     pub ca_cert: Option<PathBuf>,
     /// `-ca-path`.

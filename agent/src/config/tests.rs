@@ -148,8 +148,8 @@ fn errors_name_the_location_and_problem() {
             "/agent.hcl:5:2: ",
         ),
         (
-            method("namespace = \"team\"\n config = { role_id_file_path = \"x\" }"),
-            "namespace: not supported",
+            method("namespace = \"a//b\"\n config = { role_id_file_path = \"x\" }"),
+            "namespace: a namespace name must be",
         ),
         (
             method("config = { role_id_file_path = \"x\" }\n wrap_ttl = 60"),
@@ -180,26 +180,35 @@ fn errors_name_the_location_and_problem() {
 }
 
 #[test]
-fn a_namespace_other_than_the_root_is_rejected_wherever_it_is_set() {
-    for (name, is_root) in [
-        ("staging", false),
-        ("root/a", false),
-        ("/root/", true),
-        ("", true),
+fn the_namespace_has_vaults_precedence() {
+    for (flag, variable, method, stanza, expected, warnings) in [
+        (None, "", "", "", Some(""), 0),
+        (None, "", "", "/d/e", Some("d/e/"), 0),
+        (None, "", "c", "d", Some("c/"), 1),
+        (None, "", "root", "d", Some(""), 1),
+        (None, "b", "c", "b/", Some("b/"), 1),
+        (Some("a"), "b", "c", "d", Some("a/"), 2),
+        (Some("root"), "b", "", "", Some(""), 0),
+        (Some("a b"), "", "", "", None, 0),
+        (None, "root/b", "", "", None, 0),
+        (None, "", "", "sys", None, 0),
     ] {
-        let before = |key| BASE_CONFIG.replace(key, &format!("namespace = {name:?} {key}"));
-        let env = Environment::from_pairs([("VAULT_NAMESPACE", name)], None);
+        let text = BASE_CONFIG
+            .replace("address", &format!("namespace = {stanza:?} address"))
+            .replace("mount_path", &format!("namespace = {method:?} mount_path"));
+        let env = Environment::from_pairs([("VAULT_NAMESPACE", variable)], None);
+        let options = Options {
+            namespace: flag.map(str::to_owned),
+            ..Options::default()
+        };
 
-        for result in [
-            load(&before("address"), &empty_env()),
-            load(&before("mount_path"), &empty_env()),
-            load(BASE_CONFIG, &env),
-        ] {
-            match result {
-                Ok(_) => assert!(is_root, "{name}"),
-                Err(error) => assert!(!is_root && error.contains("root namespace"), "{error}"),
-            }
-        }
+        let config = AgentConfig::parse("agent.hcl", &text, &options, &env).ok();
+
+        assert_eq!(
+            config.map(|config| (config.cluster.namespace, config.warnings.len())),
+            expected.map(|namespace| (namespace.to_owned(), warnings)),
+            "{flag:?} {variable} {text}"
+        );
     }
 }
 

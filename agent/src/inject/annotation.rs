@@ -3,6 +3,7 @@
 use tenure_edge::config::parse_duration;
 
 use super::table::ALL;
+use crate::config::namespace;
 
 /// Accepted annotation prefixes. Vault's is first, and is used to write the status annotation.
 pub const PREFIXES: [&str; 4] = [
@@ -68,6 +69,8 @@ pub enum ValueType {
     Quantity,
     /// A fraction above 0 and up to 1, such as `0.9`.
     Fraction,
+    /// A namespace, such as `shop/eu`.
+    Namespace,
     /// One of these strings.
     OneOf(&'static [&'static str]),
 }
@@ -204,6 +207,7 @@ impl ValueType {
             Self::Flag => ensure(flag(value).is_some(), "true or false"),
             Self::Count => ensure(value.parse::<u32>().is_ok(), "a non-negative integer"),
             Self::Duration => parse_duration(value).map(drop),
+            Self::Namespace => namespace::parse(value).map(drop),
             Self::Quantity => ensure(is_quantity(value), "a quantity such as 250m or 64Mi"),
             Self::Fraction => {
                 let fraction = value.parse::<f64>();

@@ -135,6 +135,7 @@ fn method(
         "config": config,
     });
     for (key, annotation) in [
+        ("namespace", &table::NAMESPACE),
         ("min_backoff", &table::AUTH_MIN_BACKOFF),
         ("max_backoff", &table::AUTH_MAX_BACKOFF),
     ] {

@@ -137,6 +137,7 @@ fn environment(annotations: &Annotations<'_>) -> Vec<Value> {
         ("VAULT_LOG_LEVEL", &table::LOG_LEVEL),
         ("VAULT_LOG_FORMAT", &table::LOG_FORMAT),
         ("VAULT_ADDR", &table::SERVICE),
+        ("VAULT_NAMESPACE", &table::NAMESPACE),
         ("VAULT_CACERT", &table::CA_CERT),
         ("VAULT_CAPATH", &table::CA_KEY),
         ("VAULT_CLIENT_CERT", &table::CLIENT_CERT),

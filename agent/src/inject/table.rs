@@ -1,7 +1,9 @@
 //! All annotations that the webhook supports. This list drives parsing, the flags of `tenure
 //! agent-inject`, and the table in `docs/agent/kubernetes-injector.md`.
 
-use super::annotation::ValueType::{Count, Duration, Flag, Fraction, OneOf, Quantity, Text};
+use super::annotation::ValueType::{
+    Count, Duration, Flag, Fraction, Namespace, OneOf, Quantity, Text,
+};
 use super::annotation::{
     Annotation, global_or_per_secret, ignored, option, per_secret, plain, rejected_unless,
 };
@@ -75,7 +77,8 @@ annotations! {
          only the agent mounts.");
 
     SERVICE = plain("service", Text, "", "Address of the cluster.").flag("vault-address", "AGENT_INJECT_VAULT_ADDR");
-    NAMESPACE = rejected_unless("namespace", "root", "the agent supports only the root namespace");
+    NAMESPACE = plain("namespace", Namespace, "", "Tenure namespace of the login and the secrets.")
+        .flag("vault-namespace", "AGENT_INJECT_VAULT_NAMESPACE");
     TLS_SECRET = plain("tls-secret", Text, "",
         "Kubernetes Secret with certificates, mounted at `/vault/tls`.");
     CA_CERT = plain("ca-cert", Text, "", "Path to the CA certificate for verifying the cluster.");

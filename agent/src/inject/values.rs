@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use tenure_core::types::namespace;
-
 use super::annotation::{Annotation, PREFIXES, Suffix, Unsupported, flag};
-use super::table::{self, ALL};
+use super::table::ALL;
 
 /// An invalid annotation, which causes the pod to be rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -103,8 +101,7 @@ impl<'a> Annotations<'a> {
                 warnings.push(format!("annotation {full_name} is unknown and is ignored"));
                 continue;
             };
-            let is_root = annotation.name == table::NAMESPACE.name && namespace::is_root(value);
-            if value.is_empty() || is_root {
+            if value.is_empty() {
                 continue;
             }
 

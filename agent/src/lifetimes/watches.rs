@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tenure_client::{
-    Client, Error, INVALID_TOKEN, Renewable, Secret, Watch,
+    Client, Code, Error, INVALID_TOKEN, Renewable, Secret, Watch,
     proto::{LeaseEventKind, WatchRequest, WatchResponse, lease_event::Subject},
 };
 use tokio::{
@@ -13,7 +13,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::Shared;
+use super::{NAMESPACE_CLOSING, namespace::Shared};
 use crate::{
     limits::{LIFETIMES_WATCH_PACE_MS, LIFETIMES_WATCH_RETRY_MS},
     session::{Clients, Sessions},
@@ -27,12 +27,24 @@ pub(super) async fn run(shared: Arc<Shared>, mut clients: Clients, mut sessions:
 
     loop {
         let client = clients.borrow_and_update().without_token();
-        let stream_client = match &*sessions.borrow_and_update() {
-            Some(session) => session.client.clone(),
-            None => client,
+        let scope = &shared.scope;
+        let client = match &*sessions.borrow_and_update() {
+            Some(session) if session.client.namespace() == scope.token_namespace => {
+                session.client.clone()
+            }
+            _ => client,
         };
-        shared.renewer.set_client(stream_client.clone());
-        stream_clients.send_replace(stream_client);
+
+        let renewing = client.with_namespace(&scope.token_namespace);
+        let watching = client.with_namespace(&scope.lease_namespace);
+        let (Ok(renewing), Ok(watching)) = (renewing, watching) else {
+            return tracing::error!("cannot watch leases: their namespace is malformed");
+        };
+
+        if !scope.is_descendant() {
+            shared.renewer.set_client(renewing);
+        }
+        stream_clients.send_replace(watching);
 
         loop {
             changes.borrow_and_update();
@@ -103,13 +115,21 @@ impl GroupWatch {
                         // their leases are renewed, and thereby checked, once the watch resumes.
                         self.revision = None;
                         let accessors = self.accessors.iter().map(String::as_str);
-                        self.shared.roster.set_watched(accessors, false);
+                        let unwatched = self.shared.roster.set_watched(accessors, false);
+
+                        // The watch of a deleted namespace never resumes, so check them now.
+                        if self.may_be_deleted(&error) {
+                            for accessor in unwatched {
+                                self.shared.renewer.renew_leases_of(accessor);
+                            }
+                        }
                     }
 
                     if is_compacted {
                         tracing::warn!("lease events may have been missed; rechecking all leases");
                     } else {
-                        tracing::warn!(%error, "failed to watch tokens and leases; retrying");
+                        let namespace = self.namespace_for_log();
+                        tracing::warn!(namespace, %error, "failed to watch tokens and leases; retrying");
                         sleep(Duration::from_millis(LIFETIMES_WATCH_RETRY_MS)).await;
                     }
                 }
@@ -137,21 +157,22 @@ impl GroupWatch {
         self.stream_clients.borrow_and_update();
         let mut stream_client = self.stream_clients.borrow().clone();
 
-        // Without a valid session, open the stream with any of the watched tokens.
+        // Without a session that can use the namespace, open the stream with any of the watched
+        // tokens.
         let mut fallback_tokens = tokens.into_iter();
+        let mut denial = None;
         let (mut watch, message) = loop {
             let mut watch = stream_client.watch(request.clone());
             match watch.next().await {
                 Ok(message) => break (watch, message),
-                Err(error) if error.reason() == Some(INVALID_TOKEN) => {
-                    let next =
-                        fallback_tokens.find_map(|token| stream_client.with_token(token).ok());
-                    match next {
-                        Some(next) => stream_client = next,
-                        None => return self.terminate_all(),
-                    }
-                }
+                Err(error) if error.reason() == Some(INVALID_TOKEN) => {}
+                Err(error) if self.may_be_deleted(&error) => denial = Some(error),
                 Err(error) => return Restart::Failed(error),
+            }
+
+            match fallback_tokens.find_map(|token| stream_client.with_token(token).ok()) {
+                Some(next) => stream_client = next,
+                None => return denial.map_or_else(|| self.terminate_all(), Restart::Failed),
             }
         };
 
@@ -195,6 +216,17 @@ impl GroupWatch {
         }
     }
 
+    /// Returns whether an error can mean that the watched descendant was deleted. An unknown
+    /// namespace gets the same error as a forbidden one.
+    fn may_be_deleted(&self, error: &Error) -> bool {
+        self.shared.scope.is_descendant()
+            && (error.code() == Code::PermissionDenied || error.reason() == Some(NAMESPACE_CLOSING))
+    }
+
+    fn namespace_for_log(&self) -> Option<&str> {
+        Some(self.shared.scope.lease_namespace.as_str()).filter(|path| !path.is_empty())
+    }
+
     /// Reports all tokens as invalid, after the cluster has rejected each of them.
     fn terminate_all(&self) -> Restart {
         for accessor in &self.accessors {
@@ -214,9 +246,12 @@ impl GroupWatch {
                 }
                 Some(accessor) => tracing::warn!(
                     accessor,
+                    namespace = self.namespace_for_log(),
                     reason = token.reason,
                     "the token's policies do not allow watching its leases; revocations \
-                     will be detected only at the next renewal"
+                     will be detected only at the next renewal. Grant it read on \
+                     {}sys/leases/watch-self",
+                    self.shared.scope.relative_path()
                 ),
                 None => {}
             }

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, Request, StatusCode, header::CONTENT_TYPE};
 use serde::Deserialize;
 use tenure_client::{Relayed, Secret};
-use tenure_core::types::namespace;
 use tenure_edge::telemetry::{Metrics, OPEN_METRICS, summary};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use super::errors::json;
+use super::{errors::json, namespace, paths};
 use crate::cache::{self, Cache, ClearTarget};
+use crate::config;
 
 /// Its route patterns, used as metric labels.
 pub const PATTERNS: [&str; 3] = [METRICS, "/agent/v1/cache-clear", "/agent/v1/quit"];
@@ -31,9 +31,11 @@ struct CacheClearRequest {
     namespace: String,
 }
 
-/// Handles a request. `quit` is set if the listener enables the quit endpoint.
+/// Handles a request. `quit` is set if the listener enables the quit endpoint. The request's
+/// namespace is relative to `base_namespace`.
 pub fn handle(
     request: &Request<Bytes>,
+    base_namespace: &str,
     cache: &Cache,
     metrics: &Metrics,
     quit: Option<&CancellationToken>,
@@ -41,13 +43,15 @@ pub fn handle(
     let is_write = matches!(*request.method(), Method::POST | Method::PUT);
     match (request.uri().path(), quit) {
         (METRICS, _) if *request.method() == Method::GET => metrics_response(request, metrics),
-        ("/agent/v1/cache-clear", _) if is_write => match parse_clear_request(request.body()) {
-            Ok(clear) => {
-                cache.clear(&clear);
-                empty_ok()
+        ("/agent/v1/cache-clear", _) if is_write => {
+            match parse_clear_request(request, base_namespace) {
+                Ok(clear) => {
+                    cache.clear(&clear);
+                    empty_ok()
+                }
+                Err(problem) => json(StatusCode::BAD_REQUEST, &problem),
             }
-            Err(problem) => json(StatusCode::BAD_REQUEST, &problem),
-        },
+        }
         ("/agent/v1/quit", Some(quit)) if *request.method() == Method::POST => {
             debug!(target: "tenure_agent", "received quit request");
             quit.cancel();
@@ -67,8 +71,12 @@ fn empty_ok() -> Relayed {
     response
 }
 
-fn parse_clear_request(body: &[u8]) -> Result<ClearTarget, String> {
-    let request: CacheClearRequest = serde_json::from_slice(body).map_err(|_| {
+fn parse_clear_request(
+    request: &Request<Bytes>,
+    base_namespace: &str,
+) -> Result<ClearTarget, String> {
+    let headers = request.headers();
+    let request: CacheClearRequest = serde_json::from_slice(request.body()).map_err(|_| {
         "the body must be a JSON object with the string fields type and value".to_owned()
     })?;
 
@@ -81,9 +89,12 @@ fn parse_clear_request(body: &[u8]) -> Result<ClearTarget, String> {
         "received cache-clear request: type={kind} namespace={namespace} value={value}"
     );
 
-    if !namespace::is_root(namespace) {
-        return Err(namespace::UNSUPPORTED.to_owned());
-    }
+    let namespace = if namespace.is_empty() {
+        namespace::from_headers(headers).map_err(|status| status.message().to_owned())?
+    } else {
+        config::namespace::parse(namespace).map_err(|problem| format!("namespace: {problem}"))?
+    };
+    let namespace = format!("{base_namespace}{namespace}");
 
     let required_value = || {
         if request.value.is_empty() {
@@ -96,7 +107,8 @@ fn parse_clear_request(body: &[u8]) -> Result<ClearTarget, String> {
     Ok(match kind {
         "all" => ClearTarget::All,
         "request_path" => {
-            ClearTarget::RequestPath(super::paths::redact_for_log(&required_value()?))
+            let path = namespace::full_path(&namespace, &required_value()?);
+            ClearTarget::RequestPath(paths::redact_for_log(&path))
         }
         "lease" => ClearTarget::Lease(required_value()?),
         "token" => ClearTarget::Token(Secret::new(required_value()?)),
@@ -149,17 +161,26 @@ mod tests {
     use super::*;
     use crate::lifetimes::Lifetimes;
 
+    fn parse(body: &'static [u8]) -> Result<ClearTarget, String> {
+        parse_clear_request(&Request::new(Bytes::from_static(body)), "shop/")
+    }
+
+    #[test]
+    fn a_cleared_path_starts_at_the_root_namespace() {
+        let target = parse(br#"{"type":"request_path","value":"/v1/a","namespace":"eu"}"#);
+
+        assert!(matches!(target, Ok(ClearTarget::RequestPath(path)) if path == "/v1/shop/eu/a"));
+        assert!(parse(br#"{"type":"all","namespace":"a//b"}"#).is_err());
+    }
+
     #[test]
     fn cache_clear_requires_type_and_value() {
         for body in ["", "[]", "{}", r#"{"type":"nope"}"#, r#"{"type":"lease"}"#] {
-            assert!(parse_clear_request(body.as_bytes()).is_err(), "{body}");
+            assert!(parse(body.as_bytes()).is_err(), "{body}");
         }
-        let lease = parse_clear_request(br#"{"type":"lease","value":"a/b"}"#);
+        let lease = parse(br#"{"type":"lease","value":"a/b"}"#);
         assert!(matches!(lease, Ok(ClearTarget::Lease(id)) if id == "a/b"));
-        assert!(matches!(
-            parse_clear_request(br#"{"type":"all"}"#),
-            Ok(ClearTarget::All)
-        ));
+        assert!(matches!(parse(br#"{"type":"all"}"#), Ok(ClearTarget::All)));
     }
 
     #[tokio::test]
@@ -173,7 +194,7 @@ mod tests {
         let status = |method: &str, path: &str, quit| {
             let request = Request::builder().method(method).uri(path);
             let request = request.body(Bytes::new()).unwrap();
-            handle(&request, &cache, &metrics, quit).status.as_u16()
+            handle(&request, "", &cache, &metrics, quit).status.as_u16()
         };
         assert_eq!(status("POST", "/agent/v1/quit", None), 404);
         assert_eq!(status("GET", "/agent/v1/quit", Some(&quit)), 405);

@@ -2,14 +2,15 @@
 //! whether a revocation took effect. Nothing here calls the cluster.
 
 use ::http::HeaderValue;
+use percent_encoding::percent_decode_str;
 use tenure_client::{APPLIED_HEADER, MFA_HEADER, Relayed, Secret};
 use tenure_edge::listen::{APPLIED_KEY, Protocol};
 use tonic::Code;
 use tonic_types::StatusExt;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::{Exchange, Proxy, RequestToken, WRAP_TTL, grpc, http, paths};
-use crate::cache::{self, CacheableRequest, FlightOutcome, Key};
+use crate::cache::{self, CacheableRequest, FlightOutcome, Key, response::Leased};
 
 impl Proxy {
     /// Returns the cache key of a cacheable request, and a key for its path under which an
@@ -48,11 +49,13 @@ impl Proxy {
             Protocol::Http => b"http",
         };
         let method = exchange.request.method().as_str().as_bytes();
+        let namespace = exchange.namespace.as_bytes();
 
         let cache = &self.0.cache;
         let key = cache.request_key(&[
             protocol,
             method,
+            namespace,
             target.as_bytes(),
             token.as_bytes(),
             content_type,
@@ -63,7 +66,7 @@ impl Proxy {
         // for auth paths, whose result depends on the credentials.
         let path_key = match exchange.protocol {
             Protocol::Http if !paths::is_auth(uri.path()) => {
-                cache.request_key(&[method, uri.path().as_bytes()])
+                cache.request_key(&[method, namespace, uri.path().as_bytes()])
             }
             Protocol::Grpc | Protocol::Http => key,
         };
@@ -102,12 +105,12 @@ impl Proxy {
             (Protocol::Grpc, None) => grpc::lease_info(exchange.request.uri().path(), response),
             (Protocol::Http, None) => http::lease_info(response),
         };
-        let Some(info) = info.filter(|info| info.is_reusable() || exchange.mode.is_internal) else {
+        let Some(info) = info.filter(|info| info.renewable || exchange.mode.is_internal) else {
             return FlightOutcome::Uncacheable;
         };
 
         // The path only resembles a login in a namespace, and its key may omit the token.
-        if exchange.plan.is_login && matches!(info.leased, cache::response::Leased::Lease { .. }) {
+        if exchange.plan.is_login && matches!(info.leased, Leased::Lease { .. }) {
             return FlightOutcome::Uncacheable;
         }
 
@@ -124,23 +127,39 @@ impl Proxy {
             return FlightOutcome::Failed;
         }
 
+        // A response is served again only if its revocation would be noticed.
+        let namespace = issuing_namespace(exchange, &info.leased);
+        let is_reusable = info.renewable
+            && namespace.as_ref().is_some_and(|namespace| {
+                self.0
+                    .cache
+                    .can_watch(&info.leased, namespace, accessor.as_deref())
+            });
+
         let path = exchange.path.as_str();
+        if !is_reusable && !exchange.mode.is_internal {
+            warn!(target: cache::LOG, path, "cannot watch another namespace; the response is neither cached nor renewed");
+            return FlightOutcome::Uncacheable;
+        }
+
         let method = exchange.method.as_str();
         let kind = match &info.leased {
-            cache::response::Leased::Lease { .. } => "processing lease response",
-            cache::response::Leased::Token { .. } => "processing auth response",
+            Leased::Lease { .. } => "processing lease response",
+            Leased::Token { .. } => "processing auth response",
         };
         debug!(target: cache::LOG, path, method, "{kind}");
 
         let request = CacheableRequest {
             key,
+            is_reusable,
+            namespace: namespace.as_deref().unwrap_or(&exchange.namespace),
             path,
             method,
             token: exchange.caller.token(),
             accessor,
             requested_at: exchange.requested_at,
         };
-        let outcome = if info.is_reusable() {
+        let outcome = if is_reusable {
             FlightOutcome::Cached
         } else {
             FlightOutcome::Uncacheable
@@ -155,6 +174,17 @@ impl Proxy {
             .store_response(&request, copy.as_ref().unwrap_or(response), info);
         outcome
     }
+}
+
+/// Returns the namespace of a response's lease or token.
+fn issuing_namespace(exchange: &Exchange, leased: &Leased) -> Option<String> {
+    let path = match &exchange.plan.http_equivalent {
+        Some((_, path)) => path.into(),
+        None => percent_decode_str(exchange.request.uri().path()).decode_utf8_lossy(),
+    };
+    let path = format!("{}{}", exchange.namespace, path.strip_prefix("/v1/")?);
+
+    paths::issuing_namespace(&path, leased)
 }
 
 fn is_success(protocol: Protocol, response: &Relayed) -> bool {

@@ -39,6 +39,8 @@ pub struct ProxyConfig {
     pub caches: bool,
     /// `use_auto_auth_token`.
     pub token: TokenUse,
+    /// `prepend_configured_namespace`.
+    pub prepends_namespace: bool,
     /// `listener`.
     pub listeners: Vec<AgentListener>,
 }
@@ -58,7 +60,9 @@ impl ProxyConfig {
             self.read_token(section.with_table(&keys::CACHE), warnings)?;
         }
         if let Some(section) = top.block("api_proxy")? {
-            self.read_token(section.with_table(&keys::API_PROXY), warnings)?;
+            let mut section = section.with_table(&keys::API_PROXY);
+            self.prepends_namespace |= section.flag("prepend_configured_namespace")?;
+            self.read_token(section, warnings)?;
         }
         for (kind, section) in top.stanzas("listener", true)? {
             self.listeners

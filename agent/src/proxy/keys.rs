@@ -111,15 +111,19 @@ pub const CACHE: KeyTable = KeyTable {
 /// `api_proxy`.
 pub const API_PROXY: KeyTable = KeyTable {
     stanza: "api_proxy",
-    about: "Selects the token used for forwarded requests. The same key in `cache` is an older \
-         alias.",
-    keys: &[USE_AUTO_AUTH_TOKEN],
+    about: "Selects the token and namespace of forwarded requests. `use_auto_auth_token` in `cache` \
+         is an older alias.",
+    keys: &[
+        USE_AUTO_AUTH_TOKEN,
+        key(
+            "prepend_configured_namespace",
+            ValueType::Flag,
+            default_false,
+            "Make each request's namespace relative to the agent's namespace instead of the root.",
+        ),
+    ],
     unsupported: &[
         ("enforce_consistency", Ignored(CONSISTENCY_REASON)),
         ("when_inconsistent", Ignored(CONSISTENCY_REASON)),
-        (
-            "prepend_configured_namespace",
-            RejectedUnlessFalse("the agent supports only the root namespace"),
-        ),
     ],
 };

@@ -5,13 +5,12 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
+use http::{HeaderMap, Method, Request, Response, header};
 use http_body_util::BodyExt;
-use tenure_client::{PROBE_HEADER, Relayed, proto, remove_connection_headers};
+use tenure_client::{PROBE_HEADER, proto, remove_connection_headers};
 use tenure_edge::listen::{
     Applied, BodyBudget, BoxedService, ClientListener, Edge, HealthListener, ListenError, Methods,
-    OperatorMatcher, Protocol, TlsReload, check_namespace, error_status, is_upload, serve_clients,
-    serve_health,
+    OperatorMatcher, Protocol, TlsReload, error_status, is_upload, serve_clients, serve_health,
 };
 use tenure_edge::telemetry::Metrics;
 use tokio::task::JoinSet;
@@ -22,7 +21,7 @@ use tonic_health::server::HealthReporter;
 use tracing::{debug, info};
 
 use super::config::{AgentListener, ProxyConfig, TokenUse};
-use super::{LOG, Proxy, api, errors as reply};
+use super::{LOG, Proxy, api, errors as reply, grpc};
 use crate::session::Sessions;
 
 /// The SSRF protection header, which web pages and redirects cannot set.
@@ -215,12 +214,6 @@ impl Gate {
             return reply::http_error(&status);
         }
 
-        // The cluster cannot check this for a response from the cache.
-        if let Err(status) = check_namespace(headers) {
-            let protocol = Protocol::from_request(&request);
-            return reply::response(protocol, reply::from_status(protocol, &status));
-        }
-
         // Hop-by-hop headers do not reach the cluster, so they must not affect decisions here
         // either.
         remove_connection_headers(request.headers_mut());
@@ -242,7 +235,8 @@ impl Gate {
         }
 
         if path == HEALTH_CHECK && request.headers().contains_key(PROBE_HEADER) {
-            return probe_response();
+            // An empty message has the status `UNKNOWN`.
+            return grpc::success(&[]).into_response();
         }
 
         if !is_agent_api && self.is_stream(protocol, &request) {
@@ -255,7 +249,8 @@ impl Gate {
         };
         if is_agent_api {
             let cache = self.proxy.cache();
-            let response = api::handle(&request, cache, &self.metrics, self.quit.as_ref());
+            let base = self.proxy.base_namespace();
+            let response = api::handle(&request, base, cache, &self.metrics, self.quit.as_ref());
             return reply::response(protocol, response);
         }
 
@@ -268,24 +263,6 @@ impl Gate {
             Protocol::Http => is_upload(request) || request.uri().path() == SNAPSHOT,
         }
     }
-}
-
-/// Returns a successful health check with the status `UNKNOWN`, which is an empty message.
-fn probe_response() -> Response<Body> {
-    let content_type = (
-        header::CONTENT_TYPE,
-        HeaderValue::from_static("application/grpc"),
-    );
-    let ok = (Status::GRPC_STATUS, HeaderValue::from_static("0"));
-
-    let response = Relayed {
-        status: StatusCode::OK,
-        headers: HeaderMap::from_iter([content_type]),
-        body: Bytes::from_static(&[0; 5]),
-        trailers: Some(HeaderMap::from_iter([ok])),
-        rest: None,
-    };
-    response.into_response()
 }
 
 /// As in Vault, the header must appear exactly once, with the value `true`.
@@ -330,23 +307,36 @@ mod tests {
         }
     }
 
-    /// Cache keys omit the namespace, so the agent must not leave this to the cluster.
+    /// The cluster cannot check the header for a response from the cache.
     #[tokio::test]
-    async fn the_agent_itself_rejects_a_namespace() {
+    async fn the_agent_itself_rejects_a_malformed_namespace() {
         let request = |content_type| {
             Request::post("/v1/secret/a")
                 .header(REQUEST_HEADER, "true")
                 .header("content-type", content_type)
-                .header("x-vault-namespace", "staging")
+                .header("x-vault-namespace", "a//b")
                 .body(Body::empty())
                 .unwrap()
         };
 
         let http = gate().handle(request("application/json")).await;
-        assert_eq!(http.status(), 404);
+        assert_eq!(http.status(), 400);
 
         let grpc = gate().handle(request("application/grpc")).await;
-        assert_eq!(grpc.headers()["tenure-reason"], "NO_NAMESPACE");
+        assert_eq!(grpc.headers()["tenure-reason"], "INVALID_ARGUMENT");
+    }
+
+    #[tokio::test]
+    async fn the_support_check_succeeds_during_an_outage() {
+        let request = Request::post(grpc::CHECK_NAMESPACE_SUPPORT)
+            .header(REQUEST_HEADER, "true")
+            .header("content-type", "application/grpc")
+            .header("x-vault-namespace", "/shop");
+
+        let response = gate().handle(request.body(Body::empty()).unwrap()).await;
+
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        assert!(body.ends_with(b"\x05shop/"), "{body:?}");
     }
 
     #[tokio::test]

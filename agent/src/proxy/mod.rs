@@ -9,6 +9,7 @@ mod grpc;
 mod http;
 mod keys;
 mod listener;
+mod namespace;
 mod paths;
 mod plan;
 mod relogin;
@@ -58,6 +59,8 @@ struct Shared {
     sessions: Sessions,
     relogin: Relogin,
     cache: Arc<Cache>,
+    /// The agent's configured namespace.
+    namespace: String,
     /// The mode for requests from listeners.
     default_mode: ProxyMode,
     /// The unary gRPC methods.
@@ -74,6 +77,19 @@ struct ProxyMode {
     /// Whether the request is a template's. Templates may see the auto-auth token, and their
     /// non-renewable leases are tracked too, so that they learn of their expiry.
     is_internal: bool,
+    /// Whether the request's namespace is relative to the agent's, instead of the root.
+    prepends_namespace: bool,
+}
+
+impl ProxyMode {
+    /// Returns the namespace that the request's namespace is relative to.
+    fn base_namespace(self, configured: &str) -> &str {
+        if self.prepends_namespace {
+            configured
+        } else {
+            ""
+        }
+    }
 }
 
 /// A request being proxied.
@@ -82,7 +98,10 @@ struct Exchange {
     request: Request<Bytes>,
     plan: RequestPlan,
     caller: RequestToken,
-    /// The path and method to log. For gRPC, these are the HTTP equivalents if known.
+    /// The namespace in the forwarded header.
+    namespace: String,
+    /// The path from the root namespace and the method, for logs. For gRPC, these are the HTTP
+    /// equivalents if known.
     path: String,
     method: Method,
     requested_at: Instant,
@@ -118,7 +137,10 @@ impl Proxy {
         metrics: &Metrics,
     ) -> std::io::Result<Self> {
         let lifetimes = Lifetimes::new(clients.clone(), sessions.clone());
+        let namespace = clients.borrow().namespace().to_owned();
+
         Ok(Self(Arc::new(Shared {
+            namespace,
             clients,
             sessions,
             relogin: Relogin::default(),
@@ -127,6 +149,7 @@ impl Proxy {
                 token: config.token,
                 caches: config.caches,
                 is_internal: false,
+                prepends_namespace: config.prepends_namespace,
             },
             unary: grpc::unary_methods(),
             revocation_slots: Arc::new(Semaphore::new(SHARED_CALLS_MAX)),
@@ -156,6 +179,7 @@ impl Proxy {
             token: TokenUse::IfMissing,
             caches: true,
             is_internal: true,
+            prepends_namespace: true,
         };
         let response = self.execute(request, mode).await.into_response();
 
@@ -178,6 +202,10 @@ impl Proxy {
     /// Serves a request whose body has been read.
     async fn serve(&self, request: Request<Bytes>) -> Response<Body> {
         let protocol = Protocol::from_request(&request);
+        if protocol == Protocol::Grpc && request.uri().path() == grpc::CHECK_NAMESPACE_SUPPORT {
+            return self.check_namespace_support(&request).await.into_response();
+        }
+
         let relayed_response = self.execute(request, self.0.default_mode).await;
         errors::response(protocol, relayed_response)
     }
@@ -185,6 +213,10 @@ impl Proxy {
     /// Forwards a request with a streaming body or response.
     async fn stream(&self, mut request: Request<Body>) -> Response<Body> {
         let protocol = Protocol::from_request(&request);
+        if let Err(status) = namespace::prepend(self.base_namespace(), request.headers_mut()) {
+            return errors::response(protocol, errors::from_status(protocol, &status));
+        }
+
         let path = paths::redact_for_log(request.uri().path());
         let method = request.method().clone();
         self.wait_for_session(&request, self.0.default_mode.token)
@@ -240,6 +272,12 @@ impl Proxy {
 
     async fn execute_once(&self, mut request: Request<Bytes>, mode: ProxyMode) -> Relayed {
         let protocol = Protocol::from_request(&request);
+        let base = mode.base_namespace(&self.0.namespace);
+        let namespace = match namespace::prepend(base, request.headers_mut()) {
+            Ok(namespace) => namespace,
+            Err(status) => return errors::from_status(protocol, &status),
+        };
+
         // Disable compression, because the proxy inspects responses.
         request.headers_mut().remove("accept-encoding");
         request.headers_mut().remove("grpc-accept-encoding");
@@ -253,12 +291,11 @@ impl Proxy {
         };
 
         let (path, method) = match &plan.http_equivalent {
-            Some((method, path)) => (paths::redact_for_log(path), method.clone()),
-            None => (
-                paths::redact_for_log(request.uri().path()),
-                request.method().clone(),
-            ),
+            Some((method, path)) => (path.as_str(), method.clone()),
+            None => (request.uri().path(), request.method().clone()),
         };
+        let path = paths::redact_for_log(&namespace::full_path(&namespace, path));
+
         let caller = self.select_token(&mut request, mode.token, (&path, &method));
         if plan.returns_own_token && caller.is_agent() {
             // Unwrapping the response would reveal the agent's token.
@@ -272,6 +309,7 @@ impl Proxy {
             request,
             plan,
             caller,
+            namespace,
             path,
             method,
             mode,
@@ -372,7 +410,7 @@ impl Proxy {
         {
             self.0
                 .cache
-                .evict_revoked(revocation, exchange.caller.token());
+                .evict_revoked(revocation, &exchange.namespace, exchange.caller.token());
         }
 
         if exchange.plan.returns_own_token

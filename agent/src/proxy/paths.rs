@@ -6,9 +6,10 @@
 
 use serde_json::Value;
 use tenure_client::Secret;
-use tenure_core::types::split_first_segment;
+use tenure_core::namespace::parse_path;
+use tenure_core::types::{NamespaceId, split_first_segment};
 
-use crate::cache::Revocation;
+use crate::cache::{Revocation, response::Leased};
 use crate::limits::LOGGED_PATH_BYTES_MAX;
 
 /// The routes under `sys/` whose responses can have a lease or a token.
@@ -109,7 +110,10 @@ pub fn revocation(path: &str, body: &[u8]) -> Option<Revocation> {
             ("revoke", "") => field("lease_id").map(Revocation::Lease),
             ("revoke", id) => Some(Revocation::Lease(id.to_owned())),
             ("revoke-prefix" | "revoke-force", prefix) if !prefix.is_empty() => {
-                Some(Revocation::Prefix([namespace, prefix].concat()))
+                Some(Revocation::Prefix {
+                    namespace: namespace.to_owned(),
+                    prefix: prefix.to_owned(),
+                })
             }
             _ => None,
         };
@@ -122,6 +126,41 @@ pub fn revocation(path: &str, body: &[u8]) -> Option<Revocation> {
         "revoke-orphan" => field("token").map(|token| Revocation::Orphaning(Secret::new(token))),
         _ => None,
     }
+}
+
+/// Returns what a deletion of `path` revokes.
+pub fn deletion(path: &str) -> Option<Revocation> {
+    let (parent, path) = split_namespace(path);
+    let name = path.strip_prefix("sys/namespaces/")?;
+
+    Some(Revocation::Namespace(format!("{parent}{name}/")))
+}
+
+/// Returns the namespace of a lease or token that was issued at `path`, which starts at the root
+/// namespace. Returns `None` if the response does not show where the namespace ends in the path.
+pub fn issuing_namespace(path: &str, leased: &Leased) -> Option<String> {
+    let (Leased::Lease { id } | Leased::Token { accessor: id, .. }) = leased;
+    if NamespaceId::split_suffix(id).1.is_root() {
+        return Some(String::new());
+    }
+
+    let (before, rest) = split_namespace(path);
+    let namespace = match leased {
+        Leased::Token { .. } => before,
+        Leased::Lease { .. } if rest.starts_with("sys/leases/grant/") => before,
+        // A lease ID consists of the local path and a random segment.
+        Leased::Lease { id } => {
+            let (issued_at, _) = id.rsplit_once('/')?;
+            let path = path.trim_end_matches('/');
+            let (before, local) =
+                path.split_at_checked(path.len().checked_sub(issued_at.len())?)?;
+            local.eq_ignore_ascii_case(issued_at).then_some(before)?
+        }
+    };
+
+    parse_path(namespace)
+        .ok()
+        .filter(|parsed| !parsed.is_empty() && parsed == namespace)
 }
 
 /// Returns `path` with anything that looks like a token redacted. Older clients put tokens in
@@ -212,6 +251,23 @@ mod tests {
     }
 
     #[test]
+    fn a_lease_id_shows_where_the_namespace_ends() {
+        for (path, issued_at, expected) in [
+            ("a/b/db/creds/r", "db/creds/r", Some("a/b/")),
+            ("a/b/db/creds/R/", "b/db/creds/r", Some("a/")),
+            ("a/b/sys/creds/r", "b/sys/creds/r", Some("a/")),
+            ("a/sys/leases/grant/x/y", "x/y", Some("a/")),
+            ("a/mydb/creds/r", "db/creds/r", None),
+            ("db/creds/r", "db/creds/r", None),
+        ] {
+            let id = format!("{issued_at}/1.{}", "ab".repeat(16));
+            let found = issuing_namespace(path, &Leased::Lease { id });
+
+            assert_eq!(found.as_deref(), expected, "{path}");
+        }
+    }
+
+    #[test]
     fn lookups_may_return_their_own_token() {
         for path in ["lookup", "lookup-self", "renew-self"] {
             assert!(returns_own_token(&format!("auth/token/{path}")), "{path}");
@@ -236,8 +292,16 @@ mod tests {
                 r#"Some(Lease("a/b"))"#,
             ),
             ("sys/revoke/a/b", "", r#"Some(Lease("a/b"))"#),
-            ("sys/leases/revoke-prefix/aws", "", r#"Some(Prefix("aws"))"#),
-            ("sys/revoke-force/aws/x", "", r#"Some(Prefix("aws/x"))"#),
+            (
+                "sys/leases/revoke-prefix/aws",
+                "",
+                r#"Some(Prefix { namespace: "", prefix: "aws" })"#,
+            ),
+            (
+                "sys/revoke-force/aws/x",
+                "",
+                r#"Some(Prefix { namespace: "", prefix: "aws/x" })"#,
+            ),
             ("auth/token/revoke-self", "", "Some(OwnToken)"),
             (
                 "auth/token/revoke-accessor",
@@ -246,7 +310,11 @@ mod tests {
             ),
             ("auth/token/revoke", "{}", "None"),
             ("a/b/auth/token/revoke-self", "", "Some(OwnToken)"),
-            ("a/sys/revoke-prefix/aws", "", r#"Some(Prefix("a/aws"))"#),
+            (
+                "a/sys/revoke-prefix/aws",
+                "",
+                r#"Some(Prefix { namespace: "a/", prefix: "aws" })"#,
+            ),
             ("cubbyhole/auth/token/revoke-self", "", "None"),
             ("sys/mounts/aws", "", "None"),
         ] {

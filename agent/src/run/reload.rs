@@ -80,13 +80,21 @@ impl Reloader {
         }))
     }
 
-    fn apply(&mut self, new: AgentConfig) {
+    fn apply(&mut self, mut new: AgentConfig) {
         for warning in &new.warnings {
             tracing::warn!(target: "tenure_agent::config", "{warning}");
         }
         for key in needs_restart(&self.config, &new) {
             tracing::warn!(target: "tenure_agent::agent", key, "this setting changed, but takes effect only after a restart");
         }
+
+        // The token and the rendered secrets belong to the namespace that the agent started in.
+        new.cluster
+            .namespace
+            .clone_from(&self.config.cluster.namespace);
+        new.template
+            .set_command_environment(&new.cluster.environment());
+
         self.logs.set_level(new.log.level);
         self.config.log.level = new.log.level;
         self.config.cluster = new.cluster;
@@ -106,6 +114,7 @@ fn needs_restart(old: &AgentConfig, new: &AgentConfig) -> Vec<&'static str> {
             "exit_after_auth",
             old.exit_after_auth != new.exit_after_auth,
         ),
+        ("namespace", old.cluster.namespace != new.cluster.namespace),
         ("auto_auth", old.auto_auth != new.auto_auth),
         (
             "listener, cache, api_proxy",

@@ -87,6 +87,7 @@ impl Machine {
         );
         let config = parse_config(&config.replace('@', self.dir.path().to_str().unwrap())).unwrap();
         let session = Session {
+            secrets_namespace: String::new(),
             client: unreachable_client(),
             token: Secret::new("token"),
             accessor: String::new(),

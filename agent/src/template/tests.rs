@@ -79,6 +79,7 @@ impl Agent {
         let dir = tempfile::tempdir().unwrap();
         let config = parse_config(&config.replace('@', dir.path().to_str().unwrap())).unwrap();
         let session = Session {
+            secrets_namespace: String::new(),
             client: unreachable_client(),
             token: Secret::new("token"),
             accessor: "accessor".to_owned(),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_client::proto::KvServiceWatchRequest;
-use tenure_client::{Client, Error};
+use tenure_client::{Client, Code, Error};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
@@ -14,7 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::LOG;
 use super::language::Query;
 use crate::limits::{TEMPLATE_WATCH_RETRY_MS, TEMPLATE_WATCH_RETRY_MS_MAX, TEMPLATE_WATCHES_MAX};
-use crate::session::Sessions;
+use crate::session::{Session, Sessions};
 use crate::wait::{Backoff, backoff_between};
 
 /// A secret or static role that can be watched.
@@ -87,7 +87,7 @@ impl Context {
             let session = session.filter(|session| !session.is_use_limited);
             let watching = async {
                 match &session {
-                    Some(session) => self.keep_watching(&session.client, &query, &target).await,
+                    Some(session) => self.keep_watching(session, &query, &target).await,
                     None => std::future::pending().await,
                 }
             };
@@ -103,16 +103,66 @@ impl Context {
 
     /// Starts a new watch after each failure. Even a rejection is retried, because an upgrade or a
     /// policy change can lift it.
-    async fn keep_watching(&self, client: &Client, query: &Query, target: &WatchTarget) {
+    async fn keep_watching(&self, session: &Session, query: &Query, target: &WatchTarget) {
         let path = query.to_string();
         let mut retry = Retry::new();
         loop {
-            let error = self.watch(client, query, target, &mut retry).await;
-            if !std::mem::replace(&mut retry.has_logged, true) {
+            let error = self
+                .find_and_watch(session, query, target, &mut retry)
+                .await;
+            if let Some(error) = error
+                && !std::mem::replace(&mut retry.has_logged, true)
+            {
                 tracing::info!(target: LOG, path, %error, "cannot watch the secret; polling it until the watch can be opened");
             }
             sleep(retry.backoff.next_delay()).await;
         }
+    }
+
+    /// Watches in the mount's namespace, and returns the first error. A mount's path can start with
+    /// namespaces, which a stream needs in its header. At most one split of the path names a mount,
+    /// so each is tried in turn.
+    async fn find_and_watch(
+        &self,
+        session: &Session,
+        query: &Query,
+        target: &WatchTarget,
+        retry: &mut Retry,
+    ) -> Option<Error> {
+        let starts: Vec<_> = target
+            .mount
+            .match_indices('/')
+            .map(|(slash, _)| slash + 1)
+            .collect();
+        let mut first_error = None;
+
+        for start in [0].into_iter().chain(starts) {
+            let (prefix, mount) = target.mount.split_at(start);
+            let namespace = format!("{}{prefix}", session.secrets_namespace);
+            let Ok(client) = session.client.with_namespace(&namespace) else {
+                break;
+            };
+
+            let local = WatchTarget {
+                mount: mount.to_owned(),
+                name: target.name.clone(),
+            };
+            let error = self.watch(&client, query, &local, retry).await;
+
+            let may_be_deeper = matches!(
+                error.code(),
+                Code::NotFound
+                    | Code::InvalidArgument
+                    | Code::PermissionDenied
+                    | Code::Unauthenticated
+            );
+            first_error.get_or_insert(error);
+            if !may_be_deeper {
+                break;
+            }
+        }
+
+        first_error
     }
 
     /// Reports changes until the watch fails. The SDK resumes it across failovers.

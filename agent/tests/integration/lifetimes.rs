@@ -104,11 +104,11 @@ async fn no_events_are_missed_when_watches_restart() {
     let (_clients, clients) = watch::channel(client(server.url()));
     let lifetimes = Lifetimes::new(clients, sessions);
     let track = |token: &str, accessor: &str| {
-        (lifetimes.track_token(&Secret::new(token), accessor, terms())).unwrap();
+        (lifetimes.track_token("", &Secret::new(token), accessor, terms())).unwrap();
     };
     track("hvs.a", "a");
-    lifetimes.track_lease("a", "one", terms()).unwrap();
-    lifetimes.track_lease("a", "two", terms()).unwrap();
+    lifetimes.track_lease("", "a", "one", terms()).unwrap();
+    lifetimes.track_lease("", "a", "two", terms()).unwrap();
     let renewed = |id: &str| {
         let state = fake.state();
         state
@@ -124,7 +124,7 @@ async fn no_events_are_missed_when_watches_restart() {
     assert_eq!(fake.state().watch_start_revisions, [None]);
 
     track("hvs.b", "b");
-    lifetimes.track_lease("b", "three", terms()).unwrap();
+    lifetimes.track_lease("", "b", "three", terms()).unwrap();
     let (first, reason) = next_termination(&lifetimes).await;
     assert_eq!(
         (first, reason.as_str()),
@@ -147,7 +147,7 @@ async fn no_events_are_missed_when_watches_restart() {
         assert_eq!(state.watch_start_revisions[..3], [None, Some(8), None]);
         assert_eq!(state.watched_tokens[2], ["hvs.a", "hvs.b"]);
     }
-    assert!(lifetimes.track_lease("b", "four", terms()).is_err());
+    assert!(lifetimes.track_lease("", "b", "four", terms()).is_err());
     let debug = format!("{lifetimes:?}");
     assert!(!debug.contains("hvs.") && !debug.contains(ROOT), "{debug}");
 }
@@ -166,7 +166,7 @@ async fn watches_move_to_the_newest_client() {
     let (newest, clients) = watch::channel(client(old.url()));
     let (_login, sessions) = watch::channel(None);
     let lifetimes = Lifetimes::new(clients, sessions);
-    (lifetimes.track_token(&Secret::new("hvs.a"), "a", terms())).unwrap();
+    (lifetimes.track_token("", &Secret::new("hvs.a"), "a", terms())).unwrap();
     let watches = |fake: &Fake| fake.state().watched_tokens.len();
     wait_until("the old server has a watch", || watches(&old.fake) > 0).await;
     newest.send_replace(client(new.url()));

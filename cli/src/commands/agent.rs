@@ -72,6 +72,7 @@ pub(super) fn run(args: AgentArgs) -> Result<u8, Failure> {
 pub(super) fn connection_options(connection: ConnectionArgs) -> tenure_agent::Options {
     tenure_agent::Options {
         address: connection.address_from_flags(),
+        namespace: connection.namespace,
         ca_cert: connection.ca_cert.map(PathBuf::from),
         ca_path: connection.ca_path.map(PathBuf::from),
         client_cert: connection.client_cert.map(PathBuf::from),

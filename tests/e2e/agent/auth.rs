@@ -19,6 +19,16 @@ pub(super) async fn setup_approle(
     role: serde_json::Value,
 ) -> TestResult<Http> {
     let mut http = Http::connect(cluster, 0, cluster.root().expose()).await?;
+    create_approle(&mut http, dir, role).await?;
+    Ok(http)
+}
+
+/// Like [`setup_approle`], with the token and namespace of `http`.
+pub async fn create_approle(
+    http: &mut Http,
+    dir: &std::path::Path,
+    role: serde_json::Value,
+) -> TestResult {
     for (path, data) in
         [("sys/auth/approle", json!({"type": "approle"})), ("auth/approle/role/app", role)]
     {
@@ -27,8 +37,7 @@ pub(super) async fn setup_approle(
     let role_id = http.request("GET", "auth/approle/role/app/role-id", "").await?;
     let role_id = role_id.must_be(200)?.text("/data/role_id")?;
     std::fs::write(dir.join("role-id"), role_id)?;
-    write_secret_id(&mut http, dir).await?;
-    Ok(http)
+    write_secret_id(http, dir).await
 }
 
 async fn write_secret_id(http: &mut Http, dir: &std::path::Path) -> TestResult {
@@ -38,7 +47,7 @@ async fn write_secret_id(http: &mut Http, dir: &std::path::Path) -> TestResult {
     Ok(std::fs::write(dir.join("secret-id"), format!("{secret_id}\n"))?)
 }
 
-pub(super) const APPROLE: &str = r#"
+pub const APPROLE: &str = r#"
 pid_file = "./pidfile"
 auto_auth {
   method "approle" {

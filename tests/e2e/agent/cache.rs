@@ -51,7 +51,7 @@ impl AgentFixture {
 }
 
 /// Checks that the `X-Cache` header is `cache` (hit or miss), and returns the JSON body.
-pub(super) fn expect_cache(cache: &str, response: HttpResponse) -> TestResult<Value> {
+pub fn expect_cache(cache: &str, response: HttpResponse) -> TestResult<Value> {
     let response = response.must_be(200)?;
     let expected = format!("x-cache: {}", cache.to_lowercase());
     ensure!(response.head.contains(&expected), "{response:?}");

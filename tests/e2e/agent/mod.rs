@@ -1,7 +1,7 @@
 //! Tests of `tenure agent` as a separate process next to a cluster.
 
-mod auth;
-mod cache;
+pub mod auth;
+pub mod cache;
 mod grpc_web;
 mod inject;
 mod mfa;

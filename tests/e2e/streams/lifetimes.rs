@@ -37,11 +37,11 @@ async fn register_one(
     let requested_at = std::time::Instant::now();
     let request = CreateTokenRequest { ttl: seconds(ttl), ..token_request("kept") };
     let (token, accessor) = create_token(root, request).await?;
-    (lifetimes.track_token(&token, &accessor, lease_terms(requested_at, ttl)))?;
+    (lifetimes.track_token("", &token, &accessor, lease_terms(requested_at, ttl)))?;
     let owner = root.with_token(token.clone())?;
     let requested_at = std::time::Instant::now();
     let lease = grant_lease(&owner, name, ttl).await?;
-    (lifetimes.track_lease(&accessor, &lease, lease_terms(requested_at, ttl)))?;
+    (lifetimes.track_lease("", &accessor, &lease, lease_terms(requested_at, ttl)))?;
     Ok((token, accessor, lease))
 }
 

@@ -50,6 +50,7 @@ impl Fixture {
             response: CachedResponse::new(&response, TtlLocation::Json(0..1)),
             credential,
             owner: owner.map(|owner| self.token_hash(owner)),
+            namespace: "".into(),
             path: name.into(),
             method: "GET".into(),
             expires_at: end,

@@ -193,6 +193,23 @@ fn injection_matches_vaults_injector() {
 
 /// Only new pods that request an agent and have none yet are modified.
 #[test]
+fn both_agents_get_the_namespace() {
+    let result = TestReview::with(&[("namespace", "shop/eu".into())]).send();
+    let variable = serde_json::json!({"name": "VAULT_NAMESPACE", "value": "shop/eu"});
+
+    for (kind, name) in [
+        ("initContainers", "vault-agent-init"),
+        ("containers", "vault-agent"),
+    ] {
+        let config = result.config(kind, name);
+        assert_eq!(config["auto_auth"]["method"]["namespace"], "shop/eu");
+
+        let environment = result.container(kind, name)["env"].as_array().unwrap();
+        assert!(environment.contains(&variable), "{environment:?}");
+    }
+}
+
+#[test]
 fn other_requests_change_nothing() {
     let operation = "/request/operation";
     for request in [

@@ -27,11 +27,7 @@ fn rejections_name_the_annotation() {
             json!("true"),
             "could send the token to any server",
         ),
-        (
-            "namespace",
-            json!("team-a"),
-            "the agent supports only the root namespace",
-        ),
+        ("namespace", json!("team a"), "a namespace name must be"),
         (
             "agent-run-as-user",
             json!("root"),

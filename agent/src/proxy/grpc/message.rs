@@ -27,6 +27,10 @@ pub(super) const REVOKE_ORPHAN: &str = proto::RevokeOrphanRequest::METHOD;
 pub(super) const REVOKE_ACCESSOR: &str = proto::RevokeAccessorRequest::METHOD;
 pub(super) const REVOKE_LEASE: &str = proto::RevokeLeaseRequest::METHOD;
 pub(super) const REVOKE_PREFIX: &str = proto::RevokePrefixRequest::METHOD;
+pub(super) const DELETE: &str = proto::DeleteRequest::METHOD;
+pub(super) const DELETE_NAMESPACE: &str = proto::DeleteNamespaceRequest::METHOD;
+/// The call that clients make before their first one in a namespace.
+pub const CHECK_NAMESPACE_SUPPORT: &str = proto::CheckNamespaceSupportRequest::METHOD;
 
 /// Returns the API's unary methods. Any other method is treated as a stream.
 pub fn unary_methods() -> HashSet<String> {

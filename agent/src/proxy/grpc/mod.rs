@@ -6,6 +6,8 @@ mod request;
 mod response;
 mod typed;
 
-pub use self::message::unary_methods;
+pub use self::message::{CHECK_NAMESPACE_SUPPORT, unary_methods};
 pub use self::request::plan;
-pub use self::response::{lease_info, redact_token, response_status, without_token_expiry};
+pub use self::response::{
+    lease_info, redact_token, response_status, success, without_token_expiry,
+};

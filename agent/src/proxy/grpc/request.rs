@@ -7,9 +7,9 @@ use tenure_client::{Secret, proto};
 use tenure_edge::listen::RequestId;
 
 use super::message::{
-    CREATE_TOKEN, GRANT, LOGIN, LOOKUP_SELF, MOUNT, PATCH, READ, RENEW_SELF, REVOKE_ACCESSOR,
-    REVOKE_LEASE, REVOKE_ORPHAN, REVOKE_PREFIX, REVOKE_SELF, REVOKE_TOKEN, WRITE, single_message,
-    without_field,
+    CREATE_TOKEN, DELETE, DELETE_NAMESPACE, GRANT, LOGIN, LOOKUP_SELF, MOUNT, PATCH, READ,
+    RENEW_SELF, REVOKE_ACCESSOR, REVOKE_LEASE, REVOKE_ORPHAN, REVOKE_PREFIX, REVOKE_SELF,
+    REVOKE_TOKEN, WRITE, single_message, without_field,
 };
 use super::typed::plan_typed;
 use crate::cache::Revocation;
@@ -144,7 +144,21 @@ fn plan_by_method(
         REVOKE_PREFIX => {
             let prefix = proto::RevokePrefixRequest::decode(message)?.prefix;
             set_http_path(&format!("sys/leases/revoke-prefix/{prefix}"));
-            plan.revocation = Some(Revocation::Prefix(prefix));
+            plan.revocation = Some(Revocation::Prefix {
+                namespace: String::new(),
+                prefix,
+            });
+        }
+        DELETE => {
+            let path = proto::DeleteRequest::decode(message)?.path;
+            plan.revocation = paths::deletion(path.trim_matches('/'));
+        }
+        DELETE_NAMESPACE => {
+            let name = proto::DeleteNamespaceRequest::decode(message)?.name;
+            plan.revocation = Some(Revocation::Namespace(format!(
+                "{}/",
+                name.trim_matches('/')
+            )));
         }
         _ => {}
     }

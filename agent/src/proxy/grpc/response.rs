@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use http::{HeaderMap, HeaderValue, StatusCode, header::CONTENT_TYPE};
 use prost::Message;
 use serde_json::Value;
 use tenure_client::{Relayed, Secret, proto};
@@ -13,6 +14,20 @@ use super::message::{
 };
 use crate::cache::response::{LeaseInfo, Leased, TtlLocation, framed};
 use crate::proxy::http::redact_json;
+
+/// Returns a successful response with an encoded message.
+pub fn success(message: &[u8]) -> Relayed {
+    let content_type = (CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    let ok = (Status::GRPC_STATUS, HeaderValue::from_static("0"));
+
+    Relayed {
+        status: StatusCode::OK,
+        headers: HeaderMap::from_iter([content_type]),
+        body: framed(message).into(),
+        trailers: Some(HeaderMap::from_iter([ok])),
+        rest: None,
+    }
+}
 
 /// Returns a response's gRPC status.
 pub fn response_status(response: &Relayed) -> Option<Status> {
@@ -270,8 +285,6 @@ fn redact_message(method: &str, message: &[u8]) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use http::{HeaderMap, StatusCode};
-
     use super::*;
     use crate::cache::response::CachedResponse;
 
