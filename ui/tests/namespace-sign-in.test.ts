@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import type { Route } from "playwright-core";
 import { parseNamespace } from "../src/lib/namespace";
-import { commandIn, control, declining, field, fill, gone, MARKUP, see, submit } from "./harness/browser";
+import { commandIn, control, declining, field, fill, gone, MARKUP, see, setHidden, submit } from "./harness/browser";
 import { CLIENT, startProvider } from "./harness/oidc-provider";
 import { type Context, test } from "./harness/runner";
 import { Cluster } from "./harness/servers";
@@ -141,6 +141,24 @@ for (const inState of [true, false]) {
     }
   });
 }
+
+tenantTest("a session outlasts an unknown destination, and a screen outlasts a failed check", {}, async (t) => {
+  await addUser(t, "shop/");
+  const page = await t.visit("secrets?namespace=shop/missing");
+  await fill(page, { Namespace: "shop" });
+  await page.getByLabel("Then open this page").check();
+  await logIn(page);
+  await control(page, "Open your token's namespace").click();
+  await control(page, "kv/").waitFor();
+
+  await page.route("**/ListNamespaces", (route) => route.fulfill({ status: 404 }));
+  await Promise.all([
+    page.waitForResponse("**/ListNamespaces"),
+    setHidden(page, true).then(() => setHidden(page, false)),
+  ]);
+  await control(page, "kv/").click();
+  await control(page, "app").waitFor();
+});
 
 tenantTest("a draft returns after a new login in an ancestor", {}, async (t) => {
   await addUser(t, "");

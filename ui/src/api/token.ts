@@ -104,8 +104,16 @@ async function usableNamespace(token: string, home: string | undefined, requeste
   throw new ApiError("invalid", `${describeInaccessible(requested)} ${advice}`);
 }
 
-/** Verifies a token and starts a session with it. `open` receives the namespace to show, before any view renders. */
-export async function signIn(token: string, requested: string, open: (namespace: string) => void): Promise<void> {
+/**
+ * Verifies a token and starts a session with it. `open` receives the namespace to show, before any view renders.
+ * `issuer` is the namespace of the login that has just issued the token, which is kept even if it cannot use `requested`.
+ */
+export async function signIn(
+  token: string,
+  requested: string,
+  open: (namespace: string) => void,
+  issuer?: string,
+): Promise<void> {
   if (!/^[\x21-\x7e]+$/.test(token))
     throw new ApiError("invalid", "A token consists of printable ASCII characters, without spaces.");
   const lookup = await orElse(lookUp(token), null, "unauthenticated");
@@ -123,8 +131,8 @@ export async function signIn(token: string, requested: string, open: (namespace:
     );
   }
 
-  const home = lookup && (lookup.namespace_path ?? ROOT);
-  const namespace = await usableNamespace(token, home, requested);
+  const home = lookup ? (lookup.namespace_path ?? ROOT) : issuer;
+  const namespace = issuer === undefined ? await usableNamespace(token, home, requested) : requested;
 
   startSession(token, home ?? namespace);
   if (lookup) record(lookup);

@@ -41,3 +41,8 @@ export function namespaceOfUrl(url: string): string {
 /** The namespace of this page's views and requests. Unit tests have no page. */
 export const pageNamespace: string =
   typeof location === "undefined" ? ROOT : namespaceOfUrl(returningLogin()?.returnTo ?? location.href);
+
+/** Returns the value of `-namespace`. Outside the root it names the root too, to override the shell's variable. */
+export function namespaceFlag(namespace: string): string {
+  return pageNamespace === ROOT ? namespaceArgument(namespace) : namespaceLabel(namespace);
+}

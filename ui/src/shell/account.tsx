@@ -11,7 +11,7 @@ import { ErrorNotice, Notice } from "../components/states";
 import { CliCommand, Countdown, Facts } from "../components/values";
 import { cli } from "../lib/command";
 import { useAction, useInterval, useNow } from "../lib/hooks";
-import { namespaceArgument, namespaceLabel, pageNamespace } from "../lib/namespace";
+import { namespaceFlag, namespaceLabel, pageNamespace } from "../lib/namespace";
 import { mayLose } from "../lib/router";
 import { useStore } from "../lib/store";
 import { EnrollmentDialog, SELF_ENROLL_PATH } from "../screens/mfa/enrollment";
@@ -33,7 +33,7 @@ function AccountDialog({ onClose }: { onClose: () => void }) {
   const [revoking, setRevoking] = useState(false);
   const [enrolling, setEnrolling] = useState(false);
   const home = homeNamespace();
-  const namespace = namespaceArgument(home);
+  const namespace = namespaceFlag(home);
   const isHome = home === pageNamespace;
 
   if (enrolling) return <EnrollmentDialog onClose={onClose} />;

@@ -1,6 +1,6 @@
 // Shows a screen only while the token can use the page's namespace.
 import { type ComponentChildren, Fragment } from "preact";
-import { useEffect } from "preact/hooks";
+import { useEffect, useRef } from "preact/hooks";
 import { namespaceFailures } from "../api/errors";
 import { describeInaccessible, namespaceStatus, type NamespaceStatus } from "../api/namespaces";
 import { homeNamespace, session } from "../api/session";
@@ -44,10 +44,15 @@ function Inaccessible({ retry }: { retry: () => void }): ComponentChildren {
 }
 
 function CheckedScreen({ children }: { children: ComponentChildren }): ComponentChildren {
-  const { data: status, error, reload } = useLoad(loadStatus, []);
+  const { data, error, reload } = useLoad(loadStatus, []);
   const recheck = useThrottled(reload, RECHECK_MILLISECONDS);
   useInterval(reload, POLL_MILLISECONDS);
   useEffect(() => namespaceFailures.subscribe(recheck), []);
+
+  // A failed check must not close the screen, which may show a secret that cannot be read again.
+  const lastStatus = useRef(data);
+  const status = data ?? lastStatus.current;
+  lastStatus.current = status;
 
   if (!status) return error ? <ErrorState error={error} retry={reload} /> : <Loading />;
   if (status === "inaccessible") return <Inaccessible retry={reload} />;

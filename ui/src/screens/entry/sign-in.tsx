@@ -11,7 +11,7 @@ import { CliCommand } from "../../components/values";
 import { cli } from "../../lib/command";
 import { hasHeldDrafts } from "../../lib/drafts";
 import { type Action, useAction } from "../../lib/hooks";
-import { namespaceArgument, pageNamespace } from "../../lib/namespace";
+import { namespaceFlag, pageNamespace } from "../../lib/namespace";
 import { hrefIn, navigate } from "../../lib/router";
 import { useStore } from "../../lib/store";
 import { MfaPrompt } from "../mfa/prompt";
@@ -45,7 +45,7 @@ function mayOpen({ destination }: LoginTarget): boolean {
 
 async function acceptToken(token: string | undefined, target: LoginTarget): Promise<void> {
   if (!token) throw new ApiError("invalid", "The login returned no token.");
-  await signIn(token, target.destination, openNamespace);
+  await signIn(token, target.destination, openNamespace, target.namespace);
 }
 
 interface MethodFormProps {
@@ -141,9 +141,7 @@ function MethodForm({ method, target, mounts, action, hidden, finishLogin }: Met
         {method === "oidc" ? "Continue to your provider" : "Sign in"}
       </Button>
       {target && (
-        <CliCommand
-          command={cli("login", { namespace: namespaceArgument(target.namespace), ...flags }, ...parameters)}
-        />
+        <CliCommand command={cli("login", { namespace: namespaceFlag(target.namespace), ...flags }, ...parameters)} />
       )}
     </Form>
   );

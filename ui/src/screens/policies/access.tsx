@@ -9,7 +9,7 @@ import { Table } from "../../components/table";
 import { CliCommand } from "../../components/values";
 import { cli } from "../../lib/command";
 import { useLoad } from "../../lib/hooks";
-import { namespaceArgument, namespaceLabel, pageNamespace } from "../../lib/namespace";
+import { namespaceFlag, namespaceLabel, pageNamespace } from "../../lib/namespace";
 import { setQuery } from "../../lib/router";
 import { checkAccessor } from "../tokens/pasted";
 import { Capabilities, Decisions } from "./decisions";
@@ -69,7 +69,7 @@ export function Access({ query }: { query: URLSearchParams }) {
       // The command takes a first argument without a slash, or with a leading "@", for a token.
       const operands = tested.map((path) => (/^[^@].*\//.test(path) ? path : `/${path}`));
       const explain = entries.some((entry) => entry.rule?.policies.length);
-      const flags = { namespace: namespaceArgument(namespace), accessor, explain };
+      const flags = { namespace: namespaceFlag(namespace), accessor, explain };
       return { entries, command: cli("token capabilities", flags, ...operands) };
     },
     [paths.join("\n"), typed],

@@ -11,7 +11,7 @@ import { Table } from "../../components/table";
 import { cli } from "../../lib/command";
 import { plural } from "../../lib/format";
 import { useLoad } from "../../lib/hooks";
-import { namespaceArgument } from "../../lib/namespace";
+import { namespaceFlag } from "../../lib/namespace";
 import { href, type Route } from "../../lib/router";
 import { useSearch } from "../../lib/search";
 import { useStore } from "../../lib/store";
@@ -92,7 +92,7 @@ export function Policies({ route: { path, query } }: { route: Route }) {
         showsList && ["List the policies", cli("policy list")],
         !showsList && [
           "Print your token's rules",
-          cli("read", { namespace: namespaceArgument(homeNamespace()) }, "sys/internal/ui/resultant-acl"),
+          cli("read", { namespace: namespaceFlag(homeNamespace()) }, "sys/internal/ui/resultant-acl"),
         ],
       ]}
       actions={

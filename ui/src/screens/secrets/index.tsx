@@ -6,7 +6,7 @@ import { Async, Empty } from "../../components/states";
 import { Table } from "../../components/table";
 import { cli } from "../../lib/command";
 import { useLoad } from "../../lib/hooks";
-import { namespaceArgument } from "../../lib/namespace";
+import { namespaceFlag } from "../../lib/namespace";
 import { href, type Route } from "../../lib/router";
 import { NewSecret } from "./editor";
 import { Folder } from "./folder";
@@ -39,7 +39,7 @@ function Overview({ grants }: { grants: Grant[] }) {
       commands={[
         [
           "Show your token's rules",
-          cli("read", { namespace: namespaceArgument(homeNamespace()) }, "sys/internal/ui/resultant-acl"),
+          cli("read", { namespace: namespaceFlag(homeNamespace()) }, "sys/internal/ui/resultant-acl"),
         ],
         first?.endsWith("/") === true && ["List all secrets in a folder", cli("kv scan", {}, first)],
       ]}
