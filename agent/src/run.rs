@@ -168,7 +168,8 @@ async fn run_logged(
             sinks: auto_auth.sinks.clone(),
             clients,
             sessions: publish_session.clone(),
-            sink_tokens: publish_sink_token,
+            // If a failed login closed the channel, the sinks would finish as if they were written.
+            sink_tokens: publish_sink_token.clone(),
             relogin: proxy.relogin(),
             requires_first_login: false,
             reloads: reloads.subscribe(),
