@@ -141,7 +141,8 @@ impl AuthHandler {
             let client = self.clients.borrow_and_update().clone();
             let problem = match self.try_login(&client, rejected).await {
                 Ok(login) => return Ok(login),
-                Err(problem) => problem,
+                Err(problem) if client.namespace().is_empty() => problem,
+                Err(problem) => format!("in the namespace {}: {problem}", client.namespace()),
             };
 
             // Waiting requests get the cluster's error, instead of waiting through the backoff.
@@ -442,6 +443,11 @@ impl Token {
 
 /// Returns the message for a failed login.
 fn describe_login_error(error: &Error) -> String {
+    // A login has no token. The server requires one for a path that is not a login's.
+    if error.reason() == Some(INVALID_TOKEN) {
+        return format!("{error}; check that the namespace and the auth method's mount exist");
+    }
+
     let Some(requirement) = error.mfa_requirement() else {
         return error.to_string();
     };

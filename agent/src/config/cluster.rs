@@ -252,10 +252,6 @@ impl ClusterConfig {
                     .first()
                     .map(|address| address.to_string().into()),
             ),
-            (
-                "VAULT_NAMESPACE",
-                self.namespace.strip_suffix('/').map(OsString::from),
-            ),
             ("VAULT_CACERT", self.ca_cert.clone().map(OsString::from)),
             ("VAULT_CAPATH", self.ca_path.clone().map(OsString::from)),
             (
@@ -266,6 +262,7 @@ impl ClusterConfig {
         variables
             .into_iter()
             .filter_map(|(name, value)| Some((name, value?)))
+            .chain(namespace::variables(&self.namespace))
             .collect()
     }
 

@@ -1,5 +1,6 @@
 //! Selects the agent's namespace, with Vault Agent's precedence.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use tenure_core::namespace::parse_path;
@@ -16,6 +17,16 @@ pub(crate) fn parse(text: &str) -> Result<String, String> {
 pub(crate) fn read(section: &mut Section) -> Result<Option<String>, ConfigError> {
     let configured = section.parse("namespace", |value| parse(&as_string(value)?))?;
     Ok(configured.map(|configured| configured.value))
+}
+
+/// Returns the variables that select `namespace` for a command, and override any inherited ones.
+pub(super) fn variables(namespace: &str) -> impl Iterator<Item = (&'static str, OsString)> {
+    ["TENURE_NAMESPACE", "BAO_NAMESPACE", "VAULT_NAMESPACE"]
+        .into_iter()
+        .filter(move |name| {
+            std::env::var_os(name).is_some() || *name == "VAULT_NAMESPACE" && !namespace.is_empty()
+        })
+        .map(move |name| (name, namespace.trim_end_matches('/').into()))
 }
 
 /// Returns the first namespace that is set: by the flag, the environment, the auth method or the

@@ -44,6 +44,10 @@ struct Issued {
 pub(super) struct RecordingUpstream(Proxy, Ledger);
 
 impl Upstream for RecordingUpstream {
+    fn namespace(&self) -> &str {
+        self.0.namespace()
+    }
+
     async fn execute(&self, request: Request<Bytes>) -> Response<Bytes> {
         #[derive(Deserialize)]
         struct Leased {

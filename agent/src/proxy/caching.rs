@@ -127,7 +127,7 @@ impl Proxy {
             return FlightOutcome::Failed;
         }
 
-        // A response is served again only if its revocation would be noticed.
+        // A response is served again only if a watch can be opened in its namespace.
         let namespace = issuing_namespace(exchange, &info.leased);
         let is_reusable = info.renewable
             && namespace.as_ref().is_some_and(|namespace| {
@@ -138,7 +138,11 @@ impl Proxy {
 
         let path = exchange.path.as_str();
         if !is_reusable && !exchange.mode.is_internal {
-            warn!(target: cache::LOG, path, "cannot watch another namespace; the response is neither cached nor renewed");
+            let reason = match namespace {
+                Some(_) => "the cache has reached its limit of namespaces",
+                None => "the namespace of the lease or token is unknown",
+            };
+            warn!(target: cache::LOG, path, "{reason}; the response is neither cached nor renewed");
             return FlightOutcome::Uncacheable;
         }
 

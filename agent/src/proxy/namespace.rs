@@ -62,6 +62,11 @@ fn invalid_header(problem: impl std::fmt::Display) -> Status {
 }
 
 impl Proxy {
+    /// Returns the agent's configured namespace.
+    pub(crate) fn namespace(&self) -> &str {
+        &self.0.namespace
+    }
+
     /// Returns the namespace that a client's namespace is relative to.
     pub(super) fn base_namespace(&self) -> &str {
         self.0.default_mode.base_namespace(&self.0.namespace)

@@ -12,7 +12,10 @@ use rustls::pki_types::{PrivateKeyDer, pem::PemObject};
 use rustls::sign::CertifiedKey;
 use x509_cert::TbsCertificate;
 use x509_cert::der::{Decode, Encode, oid::ObjectIdentifier};
-use x509_cert::ext::pkix::{BasicConstraints, SubjectAltName, name::GeneralName};
+use x509_cert::ext::pkix::{
+    AuthorityKeyIdentifier, BasicConstraints, SubjectAltName, SubjectKeyIdentifier,
+    name::GeneralName,
+};
 use zeroize::Zeroizing;
 
 use super::language::{Value, pem_encoded};
@@ -184,6 +187,29 @@ pub(super) async fn from_files(
         Validity::Certificate(lifetime) if !lifetime.until_renewal(threshold).is_zero()
     );
     is_current.then_some(fetched)
+}
+
+/// Returns whether a certificate names the key of the CA in a response of `issuer/ID/json`.
+pub(super) fn is_issued_by(found: &Fetched, issuer: &Value) -> bool {
+    let mut blocks = Blocks::default();
+    blocks.add(lookup(&found.value, &["Cert"]).to_string().as_bytes());
+    blocks.add(
+        lookup(issuer, &["data", "certificate"])
+            .to_string()
+            .as_bytes(),
+    );
+
+    let (Some(leaf), Some(ca)) = (blocks.leaves.first(), blocks.cas.first()) else {
+        return false;
+    };
+
+    match (
+        leaf.fields.get::<AuthorityKeyIdentifier>(),
+        ca.fields.get::<SubjectKeyIdentifier>(),
+    ) {
+        (Ok(Some((_, authority))), Ok(Some((_, key)))) => authority.key_identifier == Some(key.0),
+        _ => false,
+    }
 }
 
 /// Returns whether a certificate has the names that a request asks for, and no others. The role may

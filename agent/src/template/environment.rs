@@ -26,6 +26,19 @@ const LOG: &str = "tenure_agent::run";
 const USE_LIMIT_HINT: &str = "; the token has a use limit, which may be spent: `tenure run` needs \
     one use to start, one for each secret, and more with -restart. Raise num_uses, or set it to 0";
 
+/// Returns a likely cause of a denied read, or an empty string.
+fn denial_hint(session: &Session) -> String {
+    let namespace = session.client.namespace();
+
+    if !session.secrets_namespace.starts_with(namespace) {
+        format!("; the token belongs to the namespace {namespace}, which -namespace selects")
+    } else if session.is_use_limited {
+        USE_LIMIT_HINT.to_owned()
+    } else {
+        String::new()
+    }
+}
+
 /// Why the program cannot start.
 pub(crate) enum EnvironmentError {
     /// A secret could not be read.
@@ -85,11 +98,7 @@ impl<U: Upstream> EnvironmentSource<U> {
                         tracing::warn!(target: LOG, "{query}: {problem}; the program keeps its variables");
                     }
                     FetchEvent::Failed(query, _, problem) => {
-                        let hint = if first.is_use_limited && problem.starts_with("403") {
-                            USE_LIMIT_HINT
-                        } else {
-                            ""
-                        };
+                        let hint = if problem.starts_with("403") { denial_hint(&first) } else { String::new() };
                         let problem = problem.trim_end();
                         return Err(EnvironmentError::Read(format!("{query}: {problem}{hint}")));
                     }

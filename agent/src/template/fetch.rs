@@ -21,11 +21,20 @@ use crate::proxy::Proxy;
 pub trait Upstream: Clone + Send + Sync + 'static {
     /// Executes one `/v1/…` request.
     fn execute(&self, request: Request<Bytes>) -> impl Future<Output = Response<Bytes>> + Send;
+
+    /// Returns the namespace of the requests. The root's path is empty.
+    fn namespace(&self) -> &str {
+        ""
+    }
 }
 
 impl Upstream for Proxy {
     fn execute(&self, request: Request<Bytes>) -> impl Future<Output = Response<Bytes>> + Send {
         Proxy::execute_internal(self, request)
+    }
+
+    fn namespace(&self) -> &str {
+        Proxy::namespace(self)
     }
 }
 
@@ -163,6 +172,29 @@ impl<U: Upstream> Fetcher<U> {
             .send(Method::PUT, &clean_path(path), body.into())
             .await?;
         certificate::from_response(&reply.into_body()?)
+    }
+
+    /// Returns whether a certificate from an earlier run may stand for one issued at `path`. That run
+    /// may have used another namespace, so outside the root, the mount must have its issuer.
+    pub async fn may_reuse(&self, path: &str, found: &Fetched) -> bool {
+        self.upstream.namespace().is_empty() || self.has_issuer_of(path, found).await == Ok(true)
+    }
+
+    async fn has_issuer_of(&self, path: &str, found: &Fetched) -> Result<bool, String> {
+        let mount = self.find_mount(&clean_path(path)).await?.mount;
+        let Value::List(issuers) = self.list(&format!("{mount}issuers")).await?.value else {
+            return Ok(false);
+        };
+
+        for id in issuers.iter() {
+            let path = format!("{mount}issuer/{id}/json");
+            let reply = self.send(Method::GET, &path, Vec::new()).await?;
+            if certificate::is_issued_by(found, &reply.into_body()?) {
+                return Ok(true);
+            }
+        }
+
+        Ok(false)
     }
 
     async fn list(&self, path: &str) -> Result<Fetched, String> {

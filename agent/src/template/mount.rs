@@ -18,7 +18,7 @@ pub(super) enum Engine {
 pub(super) struct MountedPath {
     pub engine: Engine,
     /// The mount's path with its trailing slash, or an empty string if it is unknown.
-    mount: String,
+    pub mount: String,
     rest: String,
 }
 

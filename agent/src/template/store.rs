@@ -204,9 +204,12 @@ impl<U: Upstream> Store<U> {
                 let files = self.certificate_files.remove(&query).unwrap_or_default();
                 let threshold = self.settings.renewal_threshold;
                 self.in_flight.push(Box::pin(async move {
-                    if let Query::Certificate { parameters, .. } = &query
+                    if let Query::Certificate {
+                        path, parameters, ..
+                    } = &query
                         && let Some(found) =
                             certificate::from_files(&files, parameters, threshold).await
+                        && fetcher.may_reuse(path, &found).await
                     {
                         return (query, (Ok(found), None));
                     }

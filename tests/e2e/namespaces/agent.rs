@@ -124,6 +124,45 @@ fn a_restart_reuses_only_a_token_of_the_same_namespace() {
 }
 
 #[test]
+fn a_restart_reuses_only_a_certificate_of_the_same_namespace() {
+    const CERTIFICATE: &str = r#"
+exit_after_auth = true
+template {
+  contents = "{{ with pkiCert \"pki/issue/app\" \"common_name=a.test\" }}{{ .Cert }}{{ .Key }}{{ end }}"
+  destination = "out"
+}"#;
+
+    run(async |scenario| {
+        let cluster = single_node(scenario).await?;
+        let mut previous = String::new();
+
+        for namespace in ["shop", "bank"] {
+            let mut http = Tenant::create(&cluster, namespace).await?.http;
+            let ca = json!({"common_name": "ca", "key_type": "ec"});
+            let role = json!({"allow_any_name": true, "key_type": "ec", "ttl": "1h"});
+            let policy = r#"path "pki/issue/app" { capabilities = ["update"] }"#;
+            http.write("sys/mounts/pki", json!({"type": "pki"})).await?;
+            http.write("pki/root/generate/internal", ca).await?;
+            http.write("pki/roles/app", role).await?;
+            http.write("sys/policies/acl/app", json!({"policy": policy})).await?;
+            create_approle(&mut http, scenario.dir(), json!({"token_policies": "app"})).await?;
+
+            for is_reused in [false, true] {
+                let name = format!("{namespace}-{is_reused}");
+                let config = approle_in(namespace) + CERTIFICATE;
+                let mut agent = Agent::start(scenario, &cluster, &name, &config)?;
+                ensure!(agent.wait_exit()?.success(), "{}", agent.log()?);
+
+                let rendered = std::fs::read_to_string(scenario.dir().join("out"))?;
+                ensure!((rendered == previous) == is_reused, "{name}");
+                previous = rendered;
+            }
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn an_eviction_covers_every_spelling_and_only_its_namespace() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

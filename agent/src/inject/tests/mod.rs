@@ -191,7 +191,6 @@ fn injection_matches_vaults_injector() {
     );
 }
 
-/// Only new pods that request an agent and have none yet are modified.
 #[test]
 fn both_agents_get_the_namespace() {
     let result = TestReview::with(&[("namespace", "shop/eu".into())]).send();
@@ -209,6 +208,7 @@ fn both_agents_get_the_namespace() {
     }
 }
 
+/// Only new pods that request an agent and have none yet are modified.
 #[test]
 fn other_requests_change_nothing() {
     let operation = "/request/operation";
