@@ -29,7 +29,7 @@ pub use planning::{
     export::{Export, export},
     options::Options,
     plan::{Plan, plan},
-    review::{what, what_token, who},
+    review::{Scope, what, what_token, who},
     usage::{Activity, CreatedToken, ResolvedSubject, Subject, Usage, UsageRow, used},
 };
 pub use reading::{

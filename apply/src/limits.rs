@@ -6,6 +6,8 @@ pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
 pub(crate) const SECRET_FILE_BYTES_MAX: u64 = 1 << 20;
 /// The number of reads that are in flight at once.
 pub(crate) const CONCURRENT_READS_MAX: usize = 16;
+/// The number of namespaces that an access report reads at once.
+pub(crate) const CONCURRENT_NAMESPACES_MAX: usize = 4;
 /// The number of problems that an error prints.
 pub(crate) const PROBLEMS_SHOWN_MAX: usize = 50;
 /// The product of two texts' line counts above which a diff replaces all lines.
@@ -26,5 +28,7 @@ pub(crate) const AUDIT_PASSES_MAX: usize = 100;
 pub(crate) const RECENT_REQUESTS_MAX: usize = 100_000;
 /// The number of people, or of groups of tokens, above which similar ones are reported together.
 pub(crate) const NAMED_HOLDERS_MAX: usize = 100;
+/// The number of namespaces that one line of a plan names.
+pub(crate) const NAMESPACES_SHOWN_MAX: usize = 20;
 /// The work of finding the combinations that reduce the access in one answer of `who`.
 pub(crate) const CONDITION_STEPS_MAX: usize = 3_000_000;

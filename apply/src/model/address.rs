@@ -5,7 +5,7 @@ use std::fmt;
 use tenure_backends::{MountKind, identity::DEFAULT_KEY};
 
 use super::{
-    mfa,
+    mfa, namespace,
     schema::{IDENTITY, Kind, Type},
     system,
     value::quote,
@@ -57,6 +57,10 @@ impl Address {
 
     pub fn mfa_enforcement(name: &str) -> Self {
         Self::new(&mfa::ENFORCEMENT, "", name)
+    }
+
+    pub fn namespace(name: &str) -> Self {
+        Self::new(&namespace::CHILD, "", name)
     }
 
     pub fn is_mfa(&self) -> bool {
@@ -139,6 +143,7 @@ impl fmt::Display for Address {
             Kind::GroupAlias => write!(f, "group {name} alias"),
             Kind::MfaMethod => write!(f, "mfa_method {name}"),
             Kind::MfaEnforcement => write!(f, "mfa_enforcement {name}"),
+            Kind::Namespace => write!(f, "namespace {name}"),
             Kind::Secret => write!(f, "secret {}", quote(&self.path())),
             Kind::Issuer | Kind::Header | Kind::Plain => {
                 write!(f, "resource {}", quote(&self.path()))
@@ -174,6 +179,6 @@ pub(crate) fn affects_access(address: &Address) -> bool {
         || address.is_mfa()
         || matches!(
             address.kind(),
-            Kind::Policy | Kind::Entity | Kind::Group | Kind::GroupAlias
+            Kind::Policy | Kind::Entity | Kind::Group | Kind::GroupAlias | Kind::Namespace
         )
 }

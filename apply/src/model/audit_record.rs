@@ -77,13 +77,34 @@ pub(crate) struct Auth {
     pub policy_results: PolicyResults,
     pub mfa_required: bool,
     pub token_issue_time: Option<AuditTime>,
-    namespace: NamespacePart,
+    pub namespace: NamespacePart,
 }
 
+/// The namespace of a request or a token. The default is the root.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct NamespacePart {
+pub(crate) struct NamespacePart {
     id: String,
+    /// Empty for the root, and otherwise with a trailing slash.
+    pub path: String,
+}
+
+impl NamespacePart {
+    /// Returns the ID, which differs between namespaces that had the same path. It is empty if the
+    /// request was rejected before its namespace was found.
+    pub fn id(&self) -> &str {
+        if self.path.is_empty() {
+            "root"
+        } else {
+            &self.id
+        }
+    }
+
+    fn has_path(&self) -> bool {
+        self.path.ends_with('/')
+            || (self.path.is_empty() && namespace::is_root(&self.id))
+            || self.id.is_empty()
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -114,7 +135,7 @@ pub(crate) struct RequestPart {
     /// The token that the client presented, valid or not.
     pub client_token: String,
     pub remote_address: String,
-    namespace: NamespacePart,
+    pub namespace: NamespacePart,
     data: Option<Box<RawValue>>,
 }
 
@@ -141,7 +162,10 @@ impl Record {
 
         // A prefix can contain braces, and a log shipper can reorder the fields.
         let parse_from = |start| serde_json::from_str(line.get(line.find(start)?..)?).ok();
-        parse_from("{").or_else(|| parse_from("{\"time\":"))
+        let record: Self = parse_from("{").or_else(|| parse_from("{\"time\":"))?;
+
+        // Without its path, another namespace would pass for the root.
+        (record.request.namespace.has_path() && record.auth.namespace.has_path()).then_some(record)
     }
 
     /// Returns whether a login's credentials were accepted, and it waits for a one-time code. Older
@@ -153,19 +177,17 @@ impl Record {
                 .starts_with("the login is subject to MFA validation")
     }
 
-    /// Returns whether the request and its token belong to the root namespace. Otherwise the record's
-    /// paths and names refer to other objects than the root's.
-    pub fn is_in_root(&self) -> bool {
-        namespace::is_root(&self.request.namespace.id)
-            && namespace::is_root(&self.auth.namespace.id)
-    }
-
     pub fn is_allowed(&self) -> bool {
         self.auth.policy_results.allowed == Some(true)
     }
 }
 
 impl RequestPart {
+    /// Returns the path from the root namespace.
+    pub fn full_path(&self) -> String {
+        format!("{}{}", self.namespace.path, self.path)
+    }
+
     /// Returns the JSON text of a parameter, without quotes.
     pub fn parameter(&self, name: &str) -> Option<&str> {
         let data = self.data.as_ref()?.get();

@@ -71,8 +71,8 @@ impl Names {
         }
     }
 
-    /// Records the ID of an entity that was merged into the one at `address`.
-    pub fn insert_merged(&mut self, address: &Address, id: &str) {
+    /// Names an ID that no write may use: that of a merged entity, or of an ancestor's MFA method.
+    pub fn insert_read_only(&mut self, address: &Address, id: &str) {
         self.by_id.insert(id.to_owned(), address.clone());
     }
 

@@ -174,6 +174,12 @@ impl Object {
                 known.rejection.unwrap_or("it would have no effect")
             );
         }
+        if r#type.kind == Kind::Namespace {
+            return "unknown field; the only field is custom_metadata, and a namespace's contents \
+                    need their own files and a run with -namespace"
+                .to_owned();
+        }
+
         let fields: Vec<_> = r#type.fields.iter().map(|field| field.name).collect();
         format!("unknown field; the fields are: {}", fields.join(", "))
     }

@@ -39,6 +39,8 @@ pub(crate) enum Kind {
     /// A TOTP method for login MFA.
     MfaMethod,
     MfaEnforcement,
+    /// A child namespace, without its contents.
+    Namespace,
     /// A kv secret, which is created but never read.
     Secret,
     /// A PKI issuer.
@@ -101,6 +103,11 @@ impl Type {
         BACKEND_TYPES
             .iter()
             .filter(move |one| one.backend.is_some_and(|own| ptr::eq(own, backend)))
+    }
+
+    /// Returns whether only the root namespace has objects of this type.
+    pub fn is_root_only(&self) -> bool {
+        matches!(self.kind, Kind::Plain | Kind::Header) && self.resource.path.starts_with("sys/")
     }
 
     /// Returns the field with this name or legacy name.
@@ -198,7 +205,7 @@ impl Mounts {
             return match ["sys/", "auth/token/", "cubbyhole/"].map(is_under) {
                 [false, false, false] => Ok(None),
                 _ => Err(not_one_of(system().collect())
-                    + "; mounts, policies, entities and groups have their own block types"),
+                    + "; namespaces, mounts, policies, entities and groups have their own block types"),
             };
         };
 

@@ -84,7 +84,7 @@ pub(crate) fn id<'d>(address: &Address, data: &'d Value) -> &'d str {
         Kind::Mount(_) => text(&data["accessor"]),
         Kind::Issuer => text(&data["issuer_id"]),
         Kind::Entity | Kind::Group | Kind::EntityAlias | Kind::GroupAlias => text(&data["id"]),
-        Kind::MfaMethod | Kind::MfaEnforcement => text(&data["id"]),
+        Kind::MfaMethod | Kind::MfaEnforcement | Kind::Namespace => text(&data["id"]),
         _ => "",
     }
 }

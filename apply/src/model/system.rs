@@ -243,7 +243,7 @@ pub(crate) static RESOURCES: LazyLock<Vec<Type>> = LazyLock::new(|| {
     ]
 });
 
-const INHERITABLE: &str = "inheritable";
+pub(crate) const INHERITABLE: &str = "inheritable";
 
 /// Describes a quota. The server keeps an omitted `inheritable`, whose default depends on the path.
 fn quota(resource: Resource) -> Resource {

@@ -38,6 +38,11 @@ struct Login<'a> {
 impl Caller {
     /// `token` is the data of `auth/token/lookup-self`.
     pub fn new(token: &Value, snapshot: &Snapshot) -> Self {
+        // An ancestor's token depends on nothing here, even on objects with the same names as its own.
+        if text(&token["namespace_path"]) != snapshot.namespace {
+            return Self::default();
+        }
+
         let mut own: Vec<_> = strings(&token["policies"])
             .chain(strings(&token["identity_policies"]))
             .map(Address::policy)

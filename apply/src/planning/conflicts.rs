@@ -40,6 +40,11 @@ pub(crate) fn check(objects: &Objects, backends: &Mounts, snapshot: &Snapshot, e
             {
                 Some("generate: signed_by: is not in a pki mount".to_owned())
             }
+            Kind::Namespace => snapshot
+                .objects
+                .get(key)
+                .filter(|stored| stored.data["tainted"] == true)
+                .map(|_| "is being deleted; plan again once that is complete".to_owned()),
             Kind::MfaEnforcement => new_id_entry(key, &object.values, snapshot),
             Kind::EntityAlias | Kind::GroupAlias => {
                 let other = aliases.insert(

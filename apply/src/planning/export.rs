@@ -8,19 +8,19 @@ use tenure_backends::{Content, Rehearsed, fields::Field, without_private_keys};
 use tenure_core::policy::DEFAULT_POLICY_TEXT;
 
 use super::{
-    namespaces, order,
-    rehearse::{Rehearser, is_redacted},
+    order,
+    rehearse::{Rehearser, is_redacted, now},
 };
 use crate::{
     error::{Error, Result, is_invisible, printable},
     model::{
         address::{Address, join},
-        mfa,
+        mfa, namespace,
         object::Objects,
         reference::Reference,
         schema::{self, Kind},
         stored::Stored,
-        system::{ALIAS_CASE, MEMBER_ENTITIES, ignores_alias_case_by_default},
+        system::{ALIAS_CASE, INHERITABLE, MEMBER_ENTITIES, ignores_alias_case_by_default},
         value::{self, format_field, is_empty, names, quote, strings, text},
     },
     reading::{api::Api, cluster::Cluster, snapshot::Snapshot},
@@ -37,7 +37,7 @@ pub struct Export {
     pub warnings: Vec<String>,
 }
 
-/// Reads a cluster's configuration.
+/// Reads the configuration of the cluster's selected namespace.
 ///
 /// # Errors
 /// Fails if a part of it cannot be read.
@@ -47,21 +47,52 @@ pub async fn export(cluster: &dyn Cluster) -> Result<Export> {
     snapshot.read_objects(api, &Objects::new()).await?;
     snapshot.require_complete("an export")?;
     let mfa_failure = snapshot.read_mfa(api, &Objects::new()).await?;
-    let has_audit_devices = !is_empty(&api.get("sys/audit").await.unwrap_or_default());
+    let has_audit_devices =
+        api.namespace().is_empty() && !is_empty(&api.get("sys/audit").await.unwrap_or_default());
+    let children_warnings = read_children(&mut snapshot, api).await?;
 
     let mut export = from_snapshot(&snapshot)?;
     export
         .warnings
         .extend(mfa_failure.map(|reason| format!("left out login MFA: {reason}")));
-    export
-        .warnings
-        .extend(namespaces::export_warnings(&snapshot));
+    export.warnings.extend(children_warnings);
     if has_audit_devices {
         let warning =
             "left out the audit devices, which belong in each node's server configuration";
         export.warnings.push(warning.to_owned());
     }
+
+    if !snapshot.namespace.is_empty() || snapshot.has_namespaces {
+        let name = quote(namespace::label(&snapshot.namespace).trim_end_matches('/'));
+        let content = format!("# These files apply only to this namespace.\ntarget {name} {{}}\n");
+        export.files.insert("target.hcl".to_owned(), content);
+    }
+
     Ok(export)
+}
+
+/// Adds the child namespaces to the snapshot. Returns warnings of the parts that are left out.
+async fn read_children(snapshot: &mut Snapshot, api: Api<'_>) -> Result<Vec<String>> {
+    if !snapshot.has_namespaces {
+        return Ok(Vec::new());
+    }
+
+    match snapshot.read_children(api).await {
+        Err(error) if error.status == Some(403) => {
+            return Ok(vec![format!("left out the child namespaces: {error}")]);
+        }
+        result => result?,
+    }
+
+    let token = api.lookup_self().await?;
+    let lists = [namespace::LIST_PATH.to_owned()];
+    let gaps = snapshot.filter_gaps(api, &token, &lists, now()).await?;
+
+    let contents = "left out the contents of the child namespaces; export each with -namespace";
+    let hidden = gaps
+        .iter()
+        .map(|gap| format!("may have left out child namespaces: {gap}"));
+    Ok(hidden.chain([contents.to_owned()]).collect())
 }
 
 fn from_snapshot(snapshot: &Snapshot) -> Result<Export> {
@@ -94,6 +125,7 @@ fn from_snapshot(snapshot: &Snapshot) -> Result<Export> {
                     && values.len() == 1
                     && stored.data["policy"] == DEFAULT_POLICY_TEXT
             }
+            Kind::Namespace => false,
             Kind::Entity => {
                 stored.is_login_entity()
                     && values.is_empty()
@@ -186,6 +218,7 @@ fn mfa_warnings(stored: &Stored, snapshot: &Snapshot) -> Vec<String> {
 
 fn file_name(address: &Address) -> String {
     let name = match address.kind() {
+        Kind::Namespace => "namespaces".to_owned(),
         Kind::Policy => "policies".to_owned(),
         Kind::Entity | Kind::Group => "identity".to_owned(),
         Kind::MfaMethod | Kind::MfaEnforcement => "mfa".to_owned(),
@@ -241,6 +274,8 @@ fn write_fields(
             // It is the block's label.
         } else if value.is_some()
             || field.required
+            // A global quota is inheritable by default.
+            || (field.name == INHERITABLE && stored.data["path"] == "")
             || (field.name == ALIAS_CASE && ignores_alias_case_by_default(address, &stored.values))
         {
             let name = field.name;

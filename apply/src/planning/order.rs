@@ -33,7 +33,7 @@ pub(crate) fn stage(address: &Address) -> u8 {
     let resource = &address.r#type.resource;
     let is_setting = resource.path.starts_with("config");
     match address.kind() {
-        Kind::Mount(_) | Kind::Header => 0,
+        Kind::Mount(_) | Kind::Header | Kind::Namespace => 0,
         // A deny rule must exist before anyone gets the policies that it restricts.
         Kind::Policy => 1,
         Kind::Plain if is_quota(address) => 9,

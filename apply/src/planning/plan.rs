@@ -52,15 +52,21 @@ pub struct Plan {
     pub(crate) mounts: Mounts,
 }
 
-/// Compares the files with the cluster.
+/// Compares the files with the cluster's selected namespace.
 ///
 /// # Errors
 /// Fails if the cluster cannot be read, or if it would reject an object.
 pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> Result<Plan> {
     let api = Api(cluster);
+    namespaces::check_target(config, api.namespace())?;
+
     let mut snapshot = Snapshot::read_mounts(api).await?;
+    snapshot.read_descendants(api, now()).await?;
+    namespaces::check_blocks(config, &snapshot)?;
+
     let (objects, mounts) = config.bind_all(&snapshot.mounts)?;
     snapshot.read_objects(api, &objects).await?;
+    snapshot.read_descendant_logins(api, &objects).await?;
     let mfa_failure = snapshot.read_mfa(api, &objects).await?;
 
     let token = match api.get("auth/token/lookup-self").await {
@@ -74,12 +80,6 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
     let mut plan = Plan::new(objects, mounts, snapshot, token.as_ref(), options)?;
     plan.warnings
         .extend(mfa_failure.map(|reason| format!("login MFA is not compared or pruned: {reason}")));
-
-    if plan.snapshot.has_namespaces {
-        namespaces::check_new_mounts(api, &plan.changes).await?;
-        plan.warnings
-            .push("namespaces and their contents are not compared or pruned".to_owned());
-    }
 
     if !plan.is_empty() {
         let status = api.get("sys/cluster-version").await.unwrap_or_default();
@@ -165,7 +165,7 @@ impl Plan {
         self.warnings.iter().map(|warning| printable(warning))
     }
 
-    /// Returns a hash of the changes, and of the objects that they replace.
+    /// Returns a hash of the changes, of the objects that they replace, and of their namespace.
     pub fn id(&self) -> String {
         let changes = self.changes.iter().map(|change| {
             let before = change
@@ -185,7 +185,11 @@ impl Plan {
             ])
         });
 
-        let text = changes.collect::<Value>().to_string();
+        let namespace = &self.snapshot.namespace;
+        let scope =
+            (!namespace.is_empty()).then(|| json!([namespace, self.snapshot.incarnation()]));
+
+        let text = changes.chain(scope).collect::<Value>().to_string();
         let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, text.as_bytes());
         hex::encode(&digest.as_ref()[..16])
     }
@@ -242,6 +246,7 @@ impl Plan {
             changes.extend(undeclared.changes);
             conflicts::keep_displaced_aliases(&mut changes);
             warnings.extend(undeclared.kept);
+            warnings.extend(namespaces::unpruned_children(&snapshot));
             warnings.extend(
                 snapshot
                     .skipped
@@ -323,6 +328,7 @@ impl Plan {
         {
             let backend = schema::backend(&object.address, &object.values);
             let is_identity = object.address.mount == schema::IDENTITY;
+            let is_namespace = object.address.kind() == Kind::Namespace;
             let fields = object
                 .address
                 .r#type
@@ -333,6 +339,7 @@ impl Plan {
                 .map(|field| (field.name, field.min_cluster_version))
                 .chain(backend.map(|backend| ("type", backend.min_cluster_version)))
                 .chain(is_identity.then_some(("resource", ClusterVersion::V5)))
+                .chain(is_namespace.then_some(("namespace", ClusterVersion::V8)))
                 .chain(
                     object
                         .address

@@ -11,6 +11,7 @@ use crate::{
     limits::DIFF_CELLS_MAX,
     model::{
         names::Names,
+        namespace,
         value::{self, format_field, text},
     },
 };
@@ -132,6 +133,11 @@ fn line_diff<'t>(old: &'t str, new: &'t str) -> Vec<(char, &'t str)> {
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = Vec::new();
+        if !self.snapshot.namespace.is_empty() || self.snapshot.has_namespaces {
+            let name = namespace::label(&self.snapshot.namespace);
+            out.extend([format!("Namespace: {name}"), String::new()]);
+        }
+
         for change in &self.changes {
             change.describe(&self.snapshot.names, &mut out);
             out.push(String::new());

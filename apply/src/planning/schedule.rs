@@ -46,6 +46,8 @@ enum Phase {
     MovedMembers,
     /// Nobody uses a login before the denials of its entity and groups are in place.
     NewLogins,
+    /// The denials for a namespace are in place before it exists.
+    Namespaces,
     /// A rate limit could slow down the other changes.
     Quotas,
     Deletions,
@@ -156,6 +158,7 @@ fn phase(change: &Change, direction: Direction, callers: &BTreeSet<String>) -> P
         _ if change.before.is_none() && Role::for_address(address) == Some(Role::Login) => {
             Phase::NewLogins
         }
+        _ if address.kind() == Kind::Namespace => Phase::Namespaces,
         _ if order::is_quota(address) => Phase::Quotas,
         _ => Phase::Writes,
     }

@@ -1,7 +1,7 @@
 //! Checks the declared objects without a cluster.
 
 use super::{
-    conflicts, issuer_ttl,
+    conflicts, issuer_ttl, namespaces,
     options::Options,
     order,
     plan::Plan,
@@ -20,6 +20,8 @@ impl Config {
     /// # Errors
     /// Fails if a backend rejects an object, if mounts overlap, or if objects depend on each other.
     pub fn validate(&self) -> Result<Vec<String>> {
+        self.check_for_namespace(self.target.as_ref().map_or("", |(path, _)| path))?;
+
         let rehearser = Rehearser::new()?;
         let mut errors = Error::default();
         for object in self.objects.values() {
@@ -46,12 +48,29 @@ impl Config {
         Ok(self.unbound.iter().map(warning).collect())
     }
 
+    /// Checks without a cluster that the files suit the namespace at `path`, which is empty or ends in
+    /// a slash.
+    ///
+    /// # Errors
+    /// Fails if the files have another target, or an object that the namespace cannot have.
+    pub fn check_for_namespace(&self, path: &str) -> Result<()> {
+        let snapshot = Snapshot {
+            namespace: path.to_owned(),
+            ..Snapshot::default()
+        };
+
+        namespaces::check_target(self, path)?;
+        namespaces::check_blocks(self, &snapshot)
+    }
+
     /// Checks without a cluster that the files can be applied to a new one. It reads every secret
     /// that they refer to.
     ///
     /// # Errors
     /// Fails if an object is invalid, or if an object or a secret that it refers to is missing.
     pub fn check_for_new_cluster(&self, sources: &SecretSources) -> Result<()> {
+        self.check_for_namespace("")?;
+
         let snapshot = Snapshot::for_new_cluster();
         let (objects, mounts) = self.bind_all(&snapshot.mounts)?;
         let plan = Plan::new(objects, mounts, snapshot, None, &Options::default())?;

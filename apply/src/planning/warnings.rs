@@ -59,10 +59,11 @@ pub(crate) fn for_changes(
         .map(|change| change.address.key())
         .collect();
 
-    let has_mfa = snapshot
-        .objects
-        .values()
-        .any(|stored| stored.address.kind() == Kind::MfaMethod);
+    let has_mfa = snapshot.inherits_mfa
+        || snapshot
+            .objects
+            .values()
+            .any(|stored| stored.address.kind() == Kind::MfaMethod);
 
     let mut warnings = Vec::new();
     for change in changes {

@@ -15,23 +15,28 @@ use crate::{
 pub(crate) struct Reply {
     pub data: Value,
     pub warnings: Vec<String>,
-    /// Whether a list of mounts reports that namespaces exist.
+    /// Whether a list of mounts reports that its namespace has children.
     pub has_namespaces: bool,
 }
 
 #[derive(Clone, Copy)]
 pub(crate) struct Api<'a>(pub &'a dyn Cluster);
 
-impl Api<'_> {
+impl<'a> Api<'a> {
+    /// Returns the path of the selected namespace. Empty for the root.
+    pub fn namespace(self) -> &'a str {
+        self.0.namespace()
+    }
+
     pub async fn send(self, method: Method, path: &str, body: String) -> Result<Reply> {
         self.send_request(Request::new(method, path, body)).await
     }
 
     pub async fn send_request(self, request: Request) -> Result<Reply> {
-        let path = request.path.clone();
+        let path = format!("{}{}", self.namespace(), request.path);
         let verb = match request.method {
             Method::Get => "read",
-            Method::List => "list",
+            Method::List | Method::Scan => "list",
             Method::Post => "write",
             Method::Delete => "delete",
         };
@@ -79,6 +84,14 @@ impl Api<'_> {
     /// Like [`Self::find`], with `null` for missing data.
     pub async fn get(self, path: &str) -> Result<Value> {
         Ok(self.find(Method::Get, path).await?.unwrap_or_default())
+    }
+
+    /// Returns the lookup of the caller's token, or `null` if that is denied.
+    pub async fn lookup_self(self) -> Result<Value> {
+        match self.get("auth/token/lookup-self").await {
+            Err(error) if error.status == Some(403) => Ok(Value::Null),
+            token => token,
+        }
     }
 
     /// Returns the data of a list response, or `null` if there are no names.

@@ -41,6 +41,9 @@ pub struct Coverage {
     pub incomplete: Vec<String>,
     /// The limits that also apply to a complete report.
     pub not_covered: Vec<&'static str>,
+    /// The paths of the namespaces in which any recorded request ran.
+    #[serde(skip)]
+    pub(crate) namespaces: BTreeSet<String>,
 }
 
 /// The contents of one audit file.
@@ -74,7 +77,7 @@ impl AuditFiles {
         self.since.is_none_or(|since| since <= time) && self.until.is_none_or(|until| time <= until)
     }
 
-    /// Visits every record of the root namespace, including those outside the requested period.
+    /// Visits every record, including those outside the requested period.
     pub(crate) fn scan(&self, mut visit: impl FnMut(&Record)) -> Result<Coverage> {
         if self.since.is_some_and(|since| !self.includes(since)) {
             return Err(Error::new("-since must not be later than -until"));
@@ -93,18 +96,18 @@ impl AuditFiles {
             };
 
             let mut truncated = 0;
-            let mut in_namespaces = 0_u64;
             let result = read(input, &mut file, |record| {
                 truncated += u64::from(record.truncated);
                 if self.includes(record.time) {
                     extend(&mut coverage.period, record.time);
                 }
 
-                if record.is_in_root() {
-                    visit(record);
-                } else {
-                    in_namespaces += 1;
+                let namespace = &record.request.namespace;
+                if !namespace.id().is_empty() && !coverage.namespaces.contains(&namespace.path) {
+                    coverage.namespaces.insert(namespace.path.clone());
                 }
+
+                visit(record);
             });
 
             let name = &file.file;
@@ -126,11 +129,6 @@ impl AuditFiles {
             if truncated > 0 {
                 coverage.incomplete.push(format!(
                     "the audit device shortened {truncated} of the records in {name}; use a file device's log"
-                ));
-            }
-            if in_namespaces > 0 {
-                coverage.incomplete.push(format!(
-                    "skipped {in_namespaces} of the records in {name}, because only the root namespace is evaluated"
                 ));
             }
             coverage.files.push(file);

@@ -18,8 +18,44 @@ pub trait Cluster: Sync {
     /// The error describes why there is no response, and contains no secret.
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, String>>;
 
+    /// Returns the path of the selected namespace, such as `shop/eu/`. Empty for the root.
+    fn namespace(&self) -> &str {
+        ""
+    }
+
     /// Receives the progress of a scan of all tokens, after each page.
     fn report_token_page(&self, _tokens: u64, _next_page_token: &str) {}
+}
+
+/// The same connection and token, with another namespace selected.
+pub(crate) struct InNamespace<'a> {
+    cluster: &'a dyn Cluster,
+    path: String,
+}
+
+impl<'a> InNamespace<'a> {
+    /// Selects the namespace at `path` from the root, which is empty or ends in a slash.
+    pub fn new(cluster: &'a dyn Cluster, path: &str) -> Self {
+        Self {
+            cluster,
+            path: path.to_owned(),
+        }
+    }
+}
+
+impl Cluster for InNamespace<'_> {
+    fn send(&self, mut request: Request) -> BoxFuture<'_, Result<Response, String>> {
+        request.namespace.get_or_insert_with(|| self.path.clone());
+        self.cluster.send(request)
+    }
+
+    fn namespace(&self) -> &str {
+        &self.path
+    }
+
+    fn report_token_page(&self, tokens: u64, next_page_token: &str) {
+        self.cluster.report_token_page(tokens, next_page_token);
+    }
 }
 
 /// The operation of a request.
@@ -29,6 +65,8 @@ pub enum Method {
     Get,
     /// Lists the names under a path.
     List,
+    /// Lists the names under a path, recursively.
+    Scan,
     /// Writes an object.
     Post,
     /// Deletes an object.
@@ -39,7 +77,7 @@ impl Method {
     /// Returns the HTTP method to use with [`Request::target`].
     pub fn http_name(self) -> &'static str {
         match self {
-            Self::Get | Self::List => "GET",
+            Self::Get | Self::List | Self::Scan => "GET",
             Self::Post => "POST",
             Self::Delete => "DELETE",
         }
@@ -50,6 +88,8 @@ impl Method {
 pub struct Request {
     /// The operation.
     pub method: Method,
+    /// The namespace to use in place of [`Cluster::namespace`].
+    pub namespace: Option<String>,
     /// The path after `/v1/`, without percent-encoding.
     pub path: String,
     /// For a read, the position of a further page. Otherwise empty.
@@ -63,6 +103,7 @@ impl Request {
     pub fn new(method: Method, path: &str, body: String) -> Self {
         Self {
             method,
+            namespace: None,
             path: path.to_owned(),
             page_token: String::new(),
             body: Zeroizing::new(body),
@@ -74,6 +115,7 @@ impl Request {
         let path = utf8_percent_encode(&self.path, ESCAPED_IN_PATHS);
         match self.method {
             Method::List => format!("/v1/{path}?list=true"),
+            Method::Scan => format!("/v1/{path}?scan=true"),
             _ if self.page_token.is_empty() => format!("/v1/{path}"),
             _ => format!(
                 "/v1/{path}?page_token={}",

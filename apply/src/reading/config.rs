@@ -2,11 +2,14 @@
 
 use std::{mem, path::PathBuf};
 
-use tenure_core::types::{Path, PolicyName};
+use tenure_core::{
+    namespace,
+    types::{Path, PolicyName},
+};
 
 use super::files::{self, Block};
 use crate::{
-    error::{Error, Result},
+    error::{Error, Location, Result},
     model::{
         address::Address,
         names::auth_mount,
@@ -21,6 +24,8 @@ pub struct Config {
     pub(crate) objects: Objects,
     /// The blocks under mounts that the files do not declare. Only a cluster knows their types.
     pub(crate) unbound: Vec<Block>,
+    /// The path of the only namespace that the files may be applied to, and the block that names it.
+    pub(crate) target: Option<(String, Location)>,
 }
 
 impl Config {
@@ -34,9 +39,14 @@ impl Config {
         let mut mounts = Mounts::default();
         let mut unbound = Vec::new();
 
-        let blocks = files::read_blocks(paths, &mut errors).into_iter();
-        let (in_mounts, others): (Vec<_>, Vec<_>) =
-            blocks.partition(|block| ["resource", "secret"].contains(&block.keyword.as_str()));
+        let (targets, blocks): (Vec<_>, Vec<_>) = files::read_blocks(paths, &mut errors)
+            .into_iter()
+            .partition(|block| block.keyword == "target");
+        let target = errors.collect(read_target(&targets)).flatten();
+
+        let (in_mounts, others): (Vec<_>, Vec<_>) = blocks
+            .into_iter()
+            .partition(|block| ["resource", "secret"].contains(&block.keyword.as_str()));
         for block in others {
             for object in errors.collect(read_block(block)).into_iter().flatten() {
                 mounts.add(&object.address, &object.values);
@@ -53,7 +63,11 @@ impl Config {
         }
 
         errors.into_result()?;
-        Ok(Self { objects, unbound })
+        Ok(Self {
+            objects,
+            unbound,
+            target,
+        })
     }
 
     pub(crate) fn mounts_after(&self, existing: &Mounts) -> Mounts {
@@ -79,6 +93,27 @@ impl Config {
     }
 }
 
+fn read_target(blocks: &[Block]) -> Result<Option<(String, Location)>> {
+    let mut target: Option<(String, Location)> = None;
+
+    for block in blocks {
+        if !block.items.is_empty() {
+            return Err(invalid(block, "must have no fields"));
+        }
+
+        let path = namespace::parse_path(&block.label).map_err(|error| invalid(block, error))?;
+        let (first, location) =
+            target.get_or_insert_with(|| (path.clone(), block.location.clone()));
+        if *first != path {
+            let problem =
+                format!("differs from the target at {location}; a run manages one namespace");
+            return Err(invalid(block, problem));
+        }
+    }
+
+    Ok(target)
+}
+
 fn insert(objects: &mut Objects, object: Object) -> Result<()> {
     let key = object.address.key();
     if let Some(first) = objects.get(&key) {
@@ -88,7 +123,7 @@ fn insert(objects: &mut Objects, object: Object) -> Result<()> {
     Ok(())
 }
 
-fn invalid(block: &Block, problem: impl std::fmt::Display) -> Error {
+pub(crate) fn invalid(block: &Block, problem: impl std::fmt::Display) -> Error {
     let Block { keyword, label, .. } = block;
     block
         .location
@@ -122,6 +157,7 @@ fn read_block(mut block: Block) -> Result<Vec<Object>> {
         "group" => Address::group(name),
         "mfa_method" => Address::mfa_method(name),
         "mfa_enforcement" => Address::mfa_enforcement(name),
+        "namespace" => namespace_address(&block)?,
         _ => mount_address(&block)?,
     };
 
@@ -141,6 +177,19 @@ fn read_block(mut block: Block) -> Result<Vec<Object>> {
         .collect::<Result<Vec<_>>>()?;
     objects.push(owner);
     Ok(objects)
+}
+
+fn namespace_address(block: &Block) -> Result<Address> {
+    let name = label(block)?;
+    if name.contains('/') {
+        return Err(invalid(
+            block,
+            "must be a direct child; declare it in the files of its parent namespace",
+        ));
+    }
+
+    namespace::Name::parse(name).map_err(|error| invalid(block, error))?;
+    Ok(Address::namespace(name))
 }
 
 fn mount_address(block: &Block) -> Result<Address> {

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The types of top-level blocks.
-const KEYWORDS: [&str; 9] = [
+const KEYWORDS: [&str; 11] = [
     "secrets",
     "auth",
     "policy",
@@ -29,6 +29,8 @@ const KEYWORDS: [&str; 9] = [
     "mfa_enforcement",
     "resource",
     "secret",
+    "namespace",
+    "target",
 ];
 
 /// A block with one label.

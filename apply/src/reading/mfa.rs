@@ -30,7 +30,7 @@ impl Snapshot {
     /// without MFA has nothing to read. Either is an error only if an MFA object is `declared`.
     pub async fn read_mfa(&mut self, api: Api<'_>, declared: &Objects) -> Result<Option<String>> {
         let first = declared.values().find(|object| object.address.is_mfa());
-        let found = match (read_all(api).await, first) {
+        let mut found = match (read_all(api).await, first) {
             (Ok(found), _) => found,
             (Err(error), _) if !matches!(error.status, Some(403..=405 | 501)) => return Err(error),
             (Err(error), None) => {
@@ -50,10 +50,23 @@ impl Snapshot {
                 .extend([METHODS_PATH, ENFORCEMENTS_PATH].map(str::to_owned));
         }
 
+        self.remove_inherited_methods(&mut found);
         self.name_merged_entities(&found);
         self.find_stale_targets(api, &found).await?;
         self.add_all(found);
         Ok(None)
+    }
+
+    /// An ancestor's method is listed too, but is not this namespace's to export or prune.
+    fn remove_inherited_methods(&mut self, found: &mut Found) {
+        found.retain(|(address, data)| {
+            let is_own = text(&data["namespace_path"]) == self.namespace;
+            if !is_own {
+                self.names.insert_read_only(address, text(&data["id"]));
+                self.inherits_mfa = true;
+            }
+            is_own
+        });
     }
 
     /// An ID that was merged into another entity targets that entity.
@@ -62,7 +75,7 @@ impl Snapshot {
 
         for entity in self.objects.values() {
             for id in strings(&entity.data["merged_entity_ids"]).filter(|id| unknown.contains(id)) {
-                self.names.insert_merged(&entity.address, id);
+                self.names.insert_read_only(&entity.address, id);
             }
         }
     }
@@ -156,13 +169,19 @@ async fn read_all(api: Api<'_>) -> Result<Found> {
     Ok(found)
 }
 
-/// Returns the data of each method, by its label. The API cannot read a method by name.
+/// Returns the data of each method, by its label. The API cannot read a method by name. The label
+/// of an ancestor's method has its path, such as `/shop/phone`.
 pub(super) async fn read_methods(api: Api<'_>) -> Result<BTreeMap<String, Value>> {
     let listing = list(api, METHODS_PATH).await?;
 
     let mut methods = BTreeMap::new();
     for (id, data) in key_info(&listing) {
-        let address = mfa::method_address(data);
+        let mut address = mfa::method_address(data);
+        let owner = text(&data["namespace_path"]);
+        if owner != api.namespace() {
+            address.name = format!("/{owner}{}", address.name);
+        }
+
         if methods.insert(address.name.clone(), data.clone()).is_some() {
             return Err(Error::new(format!(
                 "{address} matches two methods; set another method_name at {METHODS_PATH}/{id}"

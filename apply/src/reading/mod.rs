@@ -6,6 +6,7 @@ pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod files;
 mod mfa;
+pub(crate) mod namespaces;
 pub(crate) mod role_ids;
 pub(crate) mod secrets;
 pub(crate) mod snapshot;

@@ -13,6 +13,7 @@ use super::{
     api::{Api, concurrently, key_info},
     cluster::{BoxFuture, Method},
     mfa::read_methods,
+    namespaces::{Tree, explain_denial, verify_selection},
     tokens::ExistingTokens,
 };
 use crate::{
@@ -20,7 +21,9 @@ use crate::{
     model::{
         address::{Address, affects_access, join},
         issuer,
+        name_routes::AuthMount,
         names::Names,
+        namespace,
         object::Objects,
         schema::{self, Kind, Mounts, Type},
         stored::{Stored, id},
@@ -29,9 +32,11 @@ use crate::{
     },
 };
 
-/// The configuration of a cluster.
+/// The configuration of one namespace.
 #[derive(Default)]
 pub(crate) struct Snapshot {
+    /// The path from the root, which is empty or ends in a slash.
+    pub namespace: String,
     /// The objects, by the key of their address.
     pub objects: BTreeMap<String, Stored>,
     pub mounts: Mounts,
@@ -54,8 +59,14 @@ pub(crate) struct Snapshot {
     pub role_id_denial: Option<String>,
     /// The reason for which login MFA could not be read.
     pub unknown_mfa: Option<String>,
-    /// Whether there are namespaces besides the root. Their objects are never read.
+    /// Whether an ancestor has an MFA method, in which this namespace's entities can enroll.
+    pub inherits_mfa: bool,
+    /// Whether the namespace has children.
     pub has_namespaces: bool,
+    /// Empty unless they were read separately.
+    pub descendants: Tree,
+    /// The auth methods of those descendants in which they could be read.
+    pub descendant_logins: BTreeMap<String, Vec<AuthMount>>,
 }
 
 impl Snapshot {
@@ -76,15 +87,19 @@ impl Snapshot {
     pub async fn read_mounts(api: Api<'_>) -> Result<Self> {
         let mut snapshot = Self::read_visible_mounts(api).await?;
         if snapshot.denied.is_empty() {
+            verify_selection(api).await?;
             Ok(snapshot)
         } else {
-            Err(snapshot.denied.swap_remove(0))
+            Err(explain_denial(api, snapshot.denied.swap_remove(0)).await)
         }
     }
 
     /// Like [`Self::read_mounts`], but only records a denial.
     pub async fn read_visible_mounts(api: Api<'_>) -> Result<Self> {
-        let mut snapshot = Self::default();
+        let mut snapshot = Self {
+            namespace: api.namespace().to_owned(),
+            ..Self::default()
+        };
         let mut found = Vec::new();
         for (table, prefix) in [("sys/mounts", ""), ("sys/auth", "auth")] {
             let reply = match api.send(Method::Get, table, String::new()).await {
@@ -167,12 +182,6 @@ impl Snapshot {
         self.read_by_id(api, invalid).await
     }
 
-    /// Returns the reason for which a report on access is incomplete, if namespaces exist.
-    pub fn namespace_gap(&self) -> Option<String> {
-        let reason = "the cluster has namespaces, and only the root namespace is evaluated";
-        self.has_namespaces.then(|| reason.to_owned())
-    }
-
     pub(super) fn add_gap(&mut self, address: &Address, reason: String) {
         self.access_gaps
             .extend(affects_access(address).then_some(reason));
@@ -187,6 +196,8 @@ impl Snapshot {
         let mut types: Vec<(&'static Type, &str)> = Vec::new();
         types.extend([&*system::POLICY, &*system::ENTITY, &*system::GROUP].map(|one| (one, "")));
         types.extend(system::RESOURCES.iter().map(|one| (one, "")));
+        types.retain(|(one, _)| self.namespace.is_empty() || !one.is_root_only());
+
         let mounts = self.mounts.clone();
         for (mount, backend) in &mounts.0 {
             types.extend(Type::all_for(backend).map(|one| (one, mount.as_str())));
@@ -231,6 +242,7 @@ impl Snapshot {
             }
         }
         addresses.extend(declared_in(&system::SECRET, None));
+        addresses.extend(declared_in(&namespace::CHILD, None));
 
         let mut by_key = BTreeMap::new();
         for address in addresses {

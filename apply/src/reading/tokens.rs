@@ -1,4 +1,4 @@
-//! Reads a cluster's valid service tokens, in groups that have the same access.
+//! Reads a namespace's valid service tokens, in groups that have the same access.
 
 use std::collections::BTreeMap;
 
@@ -103,21 +103,16 @@ impl ExistingTokens {
         }
     }
 
-    /// Reads one token.
-    pub async fn read_one(api: Api<'_>, accessor: &str) -> Result<Self> {
+    /// Reads one token, and the path of its namespace.
+    pub async fn read_one(api: Api<'_>, accessor: &str) -> Result<(Self, String)> {
         let body = json!({ "accessor": accessor });
         let token = api
             .post("auth/token/lookup-accessor", &body, &mut Vec::new())
             .await?;
-        if !text(&token["namespace_path"]).is_empty() {
-            return Err(Error::new(
-                "the token belongs to a namespace, and only the root namespace is evaluated",
-            ));
-        }
 
         let mut tokens = Self::default();
         tokens.add(&token);
-        Ok(tokens)
+        Ok((tokens, text(&token["namespace_path"]).to_owned()))
     }
 
     fn for_error(error: Error) -> Result<Self> {

@@ -7,7 +7,7 @@ use tenure_core::{
 
 use super::{
     api::{Api, concurrently, key_info},
-    cluster::BoxFuture,
+    cluster::{BoxFuture, InNamespace},
     snapshot::Snapshot,
 };
 use crate::{
@@ -84,15 +84,36 @@ impl Snapshot {
         token: &serde_json::Value,
         now: UnixMillis,
     ) -> Result<()> {
+        let gaps = self
+            .filter_gaps(api, token, &self.access_lists, now)
+            .await?;
+        self.access_gaps.extend(gaps);
+        Ok(())
+    }
+
+    /// Returns the reasons for which the caller's policies may hide names from the lists at `paths`.
+    pub async fn filter_gaps(
+        &self,
+        api: Api<'_>,
+        token: &serde_json::Value,
+        paths: &[String],
+        now: UnixMillis,
+    ) -> Result<Vec<String>> {
+        // An ancestor's token has that ancestor's policies, whose paths are relative to it.
+        let home = text(&token["namespace_path"]);
+        let prefix = api.namespace().strip_prefix(home).unwrap_or_default();
+        let home = InNamespace::new(api.0, home);
+
+        let mut gaps = Vec::new();
         let mut policies = Vec::new();
         for name in strings(&token["policies"]).chain(strings(&token["identity_policies"])) {
             let address = Address::policy(name);
             let data = match self.objects.get(&address.key()) {
-                _ if name == "root" => return Ok(()),
-                Some(stored) => stored.data.clone(),
-                None => match api.get(&address.path()).await {
+                _ if name == "root" => return Ok(Vec::new()),
+                Some(stored) if prefix.is_empty() => stored.data.clone(),
+                _ => match Api(&home).get(&address.path()).await {
                     Err(error) if error.status == Some(403) => {
-                        self.add_gap(&address, error.to_string());
+                        gaps.push(error.to_string());
                         continue;
                     }
                     data => data?,
@@ -102,12 +123,14 @@ impl Snapshot {
         }
 
         let acl = Acl::compile(&Vec::from_iter(&policies), None, now);
-        for path in &self.access_lists {
-            if acl.permissions(&format!("{path}/"), &[]).filters_names() {
-                self.access_gaps
-                    .push(format!("the caller's policies filter the list of {path}"));
+        for path in paths {
+            if acl
+                .permissions(&format!("{prefix}{path}/"), &[])
+                .filters_names()
+            {
+                gaps.push(format!("the caller's policies filter the list of {path}"));
             }
         }
-        Ok(())
+        Ok(gaps)
     }
 }

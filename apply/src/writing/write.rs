@@ -12,6 +12,7 @@ use crate::{
         address::join,
         issuer, mfa,
         names::Names,
+        namespace::label,
         schema::Kind,
         stored::Stored,
         system::{LOCKOUT, MOUNT_ATTRIBUTES},
@@ -29,7 +30,7 @@ use crate::{
         api::Api,
         cluster::{Cluster, Method},
         role_ids::role_id,
-        snapshot,
+        snapshot::{self, Snapshot},
     },
 };
 
@@ -46,6 +47,8 @@ pub async fn apply(
     progress: &mut (dyn FnMut(&str) + Send),
 ) -> Result<()> {
     let api = Api(cluster);
+    check_namespace(&plan.snapshot, api).await?;
+
     let all_secrets = prepare(plan, api, options).await?;
     let mut writer = Writer {
         api,
@@ -98,6 +101,27 @@ pub async fn apply(
             ));
             return Err(error);
         }
+    }
+
+    Ok(())
+}
+
+/// Fails unless the selected namespace is the one that the plan read.
+async fn check_namespace(planned: &Snapshot, api: Api<'_>) -> Result<()> {
+    let path = &planned.namespace;
+    if path != api.namespace() {
+        return Err(Error::new(format!(
+            "the plan is for the namespace {}, but {} is selected",
+            label(path),
+            label(api.namespace())
+        )));
+    }
+
+    if !path.is_empty() && Snapshot::read_mounts(api).await?.incarnation() != planned.incarnation()
+    {
+        return Err(Error::transient(format!(
+            "the namespace {path} was replaced since the plan; plan again"
+        )));
     }
 
     Ok(())

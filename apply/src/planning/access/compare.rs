@@ -13,6 +13,7 @@ use super::{
     bindings::Binding,
     engine::{Engine, Resolved},
     links::NewLinks,
+    new_namespaces::NewNamespaces,
     principals::{Principal, Principals, Role, is_built_in_default},
     report::Line,
     similar::Similar,
@@ -38,6 +39,7 @@ pub(super) struct Comparison<'e> {
     /// The principals that have a templated policy other than the built-in one.
     templated: BTreeSet<usize>,
     pub similar: Similar,
+    pub new_namespaces: NewNamespaces,
 }
 
 impl<'e> Comparison<'e> {
@@ -107,6 +109,7 @@ impl<'e> Comparison<'e> {
         }
 
         Self {
+            new_namespaces: NewNamespaces::new(engine, &worlds),
             engine,
             worlds,
             principals,
@@ -330,10 +333,9 @@ impl<'e> Comparison<'e> {
         let has_one_entity =
             BTreeSet::from_iter(tokens.iter().flatten().map(|token| &token.entity)).len() < 2;
 
-        let mut next = resolved
-            .split_last()
-            .is_some_and(is_changed)
-            .then_some(engine.now);
+        let may_differ =
+            resolved.split_last().is_some_and(is_changed) || self.new_namespaces.affects(&resolved);
+        let mut next = may_differ.then_some(engine.now);
         while let Some(time) = next {
             let Some(acls) = resolved
                 .iter()
@@ -343,7 +345,7 @@ impl<'e> Comparison<'e> {
                 break;
             };
 
-            for difference in engine.differences(&acls, label) {
+            for difference in self.differences(&acls, label) {
                 lines.extend(self.uncovered_templates(&acls, &difference));
 
                 let is_denial = matches!(

@@ -1,22 +1,21 @@
 //! Parses policies, compiles tokens and compares their ACLs, within a limit on the total work.
 
 use std::{
+    borrow::Cow,
     cell::{Cell, RefCell},
     collections::{BTreeMap, BTreeSet},
     ptr,
     rc::Rc,
 };
 
-use tenure_backends::MountKind;
 use tenure_core::{
-    policy::{
-        self, Acl, Difference, Identity, NameInPath, NameRoute, PathClasses, Permissions, Policy,
-    },
+    policy::{self, Acl, Difference, Identity, NameRoute, PathClasses, Permissions, Policy},
     state::TemplateOptions,
     types::{PolicyName, UnixMillis},
 };
 
 use super::{
+    descendants::Descendants,
     principals::Principal,
     token::{self, Issuer, Token},
     world::World,
@@ -24,9 +23,8 @@ use super::{
 use crate::{
     limits::{ACCESS_STEPS_MAX, COMPARISON_STEPS_MAX},
     model::{
-        address::affects_access,
+        name_routes::name_routes,
         names::{Names, sample_id},
-        schema::{self, Kind},
         value::{Values, text},
     },
     planning::{diff::Change, rehearse::now},
@@ -106,6 +104,7 @@ pub(crate) struct Engine<'a> {
     /// The IDs, including stand-ins for those of new objects.
     names: Names,
     routes: Vec<NameRoute>,
+    pub(super) descendants: Descendants<'a>,
     /// By the address of the policy's values, which the snapshot or a change owns.
     parsed: RefCell<BTreeMap<*const Values, Option<Rc<Parsed>>>>,
     pub(super) now: UnixMillis,
@@ -128,41 +127,8 @@ impl<'a> Engine<'a> {
         let before = World::new(snapshot, []);
         let after = World::new(snapshot, changes);
 
-        let mut routes = Vec::from_iter(NameRoute::system());
-        let identity = snapshot.mounts.0.get(schema::IDENTITY);
-        routes.extend(
-            identity
-                .into_iter()
-                .flat_map(|one| one.name_routes(schema::IDENTITY, false)),
-        );
-
-        let methods = after
-            .objects
-            .values()
-            .filter(|one| one.address.kind() == Kind::Mount(MountKind::Auth));
-        for method in methods {
-            let Some(backend) = schema::backend(method.address, method.values) else {
-                continue;
-            };
-
-            let mount = &method.address.mount;
-            routes.extend(backend.name_routes(mount, after.keeps_case(mount)));
-            if backend.has_case_insensitive_lockout
-                || backend
-                    .logins
-                    .as_ref()
-                    .is_some_and(|one| one.case_insensitive)
-            {
-                routes.push(NameRoute {
-                    prefix: format!("sys/locked-users/{}/", names.id_or_sample(method.address)),
-                    name: NameInPath::LOCKED_USER,
-                });
-            }
-        }
-
-        routes.extend(Vec::from_iter(
-            routes.iter().flat_map(NameRoute::as_lease_prefix),
-        ));
+        let routes = name_routes("", &after.auth_mounts());
+        let descendants = Descendants::new(snapshot, &after.new_namespaces);
 
         Self {
             snapshot,
@@ -171,6 +137,7 @@ impl<'a> Engine<'a> {
             after,
             names,
             routes,
+            descendants,
             parsed: RefCell::default(),
             now: now(),
             steps: Cell::new(ACCESS_STEPS_MAX),
@@ -197,20 +164,6 @@ impl<'a> Engine<'a> {
 
     pub(super) fn add_gap(&self, reason: String) {
         self.gaps.borrow_mut().insert(reason);
-    }
-
-    /// Returns the reasons for which a report is incomplete, including those outside the root namespace.
-    pub(super) fn reported_gaps(&self) -> Vec<String> {
-        let mut gaps = self.gaps();
-        if self.changes.is_empty()
-            || self
-                .changes
-                .iter()
-                .any(|change| affects_access(&change.address))
-        {
-            gaps.extend(self.snapshot.namespace_gap());
-        }
-        gaps
     }
 
     pub(super) fn gaps(&self) -> Vec<String> {
@@ -324,7 +277,28 @@ impl<'a> Engine<'a> {
     }
 
     pub(super) fn permissions(&self, acl: &Acl, path: &str) -> Permissions {
-        acl.permissions(path, &self.routes)
+        let inner = self.descendants.routes_for_path(path);
+        acl.permissions(path, inner.as_ref().unwrap_or(&self.routes))
+    }
+
+    /// Returns this namespace's routes, and those of descendants that matter to the ACLs or `pattern`.
+    fn routes_for(&self, acls: &[Acl], pattern: Option<&str>) -> Cow<'_, [NameRoute]> {
+        let mut routes = Cow::Borrowed(self.routes.as_slice());
+        if self.descendants.is_empty() {
+            return routes;
+        }
+
+        let rules = PathClasses::patterns(acls);
+        for pattern in rules.iter().map(|(rule, _)| rule.as_str()).chain(pattern) {
+            if let Some(found) = self.descendants.routes_for_pattern(pattern)
+                && self.spend(found.routes.len())
+            {
+                routes.to_mut().extend_from_slice(&found.routes);
+                self.gaps.borrow_mut().extend(found.gap.clone());
+            }
+        }
+
+        routes
     }
 
     /// Returns how the last ACL differs from the union of the others. `label` names their holder.
@@ -333,9 +307,8 @@ impl<'a> Engine<'a> {
             return Vec::new();
         };
 
-        let paths = self.classes(label, |steps| {
-            PathClasses::between(acls, &self.routes, steps)
-        });
+        let routes = self.routes_for(acls, None);
+        let paths = self.classes(label, |steps| PathClasses::between(acls, &routes, steps));
         policy::differences(&paths, |path| {
             let old = old.iter().map(|acl| self.permissions(acl, path));
             [
@@ -347,8 +320,9 @@ impl<'a> Engine<'a> {
 
     /// Returns an example of each class into which the ACLs divide the paths of a pattern.
     pub(super) fn examples(&self, pattern: &str, acls: &[Acl]) -> Vec<String> {
+        let routes = self.routes_for(acls, Some(pattern));
         self.classes(pattern, |steps| {
-            PathClasses::within(pattern, acls, &self.routes, steps)
+            PathClasses::within(pattern, acls, &routes, steps)
         })
     }
 

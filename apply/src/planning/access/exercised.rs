@@ -5,7 +5,11 @@ use std::collections::BTreeMap;
 
 use tenure_core::token::matches_glob;
 
-use crate::model::audit_record::{Record, RequestPart};
+use super::path_query::TOKEN_TARGET_PATHS;
+use crate::model::{
+    audit_record::{Record, RequestPart},
+    namespace_path::first_directory,
+};
 
 /// Replaces a rule's own `*`, so that it matches only the `*` of a recorded rule.
 const LITERAL_STAR: &str = "\0";
@@ -29,7 +33,7 @@ pub(super) struct TrackedPolicy {
     pub filters_lists: bool,
 }
 
-/// The policies by name.
+/// One namespace's policies, by name.
 #[derive(Default)]
 pub(super) struct GrantTracker(pub BTreeMap<String, TrackedPolicy>);
 
@@ -65,6 +69,14 @@ impl TrackedRule {
             .is_some_and(|other| first_wildcard(&self.path).is_none_or(|own| own >= other))
     }
 
+    /// Returns whether the rule names this system path after a prefix, which may be a namespace.
+    fn may_match_in_descendant(&self, path: &str) -> bool {
+        self.path_glob
+            .match_indices('/')
+            .filter_map(|(index, _)| self.path_glob.get(index + 1..))
+            .any(|local| local.starts_with(first_directory(path)) && matches_glob(local, path))
+    }
+
     fn may_match_under(&self, prefix: &str) -> bool {
         self.path_glob.starts_with(prefix)
             || self
@@ -75,11 +87,18 @@ impl TrackedRule {
 }
 
 impl GrantTracker {
-    /// Applies the record of an allowed request.
+    /// Applies the record of an allowed request by one of this namespace's tokens.
     pub fn add(&mut self, record: &Record) {
         let request = &record.request;
         let held = &record.auth.policies;
         let deciding = &record.auth.policy_results.rule;
+
+        // Rules name a descendant's paths with this prefix.
+        let descendant = request
+            .namespace
+            .path
+            .strip_prefix(&record.auth.namespace.path)
+            .unwrap_or_default();
 
         // A record does not say whether the request needed `sudo`.
         let capabilities = [request.operation.as_str(), "sudo"];
@@ -94,7 +113,7 @@ impl GrantTracker {
 
         // The request would now depend on another rule if the recorded one has been edited, or a
         // rule that outranks it has been added.
-        let path = fold_case(request.path.trim_end_matches('/'));
+        let path = fold_case(&[descendant, request.path.trim_end_matches('/')].concat());
         let directory = format!("{path}/");
         self.for_each_rule(held, |rule| {
             let may_decide = !is_known || rule.may_outrank(&deciding.path);
@@ -110,12 +129,13 @@ impl GrantTracker {
             self.for_each_rule(held, |rule| rule.exercise(&["subscribe"]));
         }
 
-        // A lease watch for other tokens checks their policies, which the record does not name.
-        if request.path.starts_with("sys/leases/watch") && request.parameter("tokens").is_some() {
-            let rules = self.0.values_mut().flat_map(|policy| &mut policy.rules);
-            for rule in rules.filter(|rule| rule.may_match_under("sys/leases/")) {
-                rule.exercise(&["read"]);
-            }
+        // A request about a descendant's token is also checked against the same path there.
+        if TOKEN_TARGET_PATHS.contains(&request.path.as_str()) {
+            self.for_each_rule(held, |rule| {
+                if rule.may_match_in_descendant(&request.path) {
+                    rule.exercise(&capabilities);
+                }
+            });
         }
 
         let is_filtered = held
@@ -123,12 +143,25 @@ impl GrantTracker {
             .filter_map(|name| self.0.get(name))
             .any(|policy| policy.filters_lists);
         for prefix in unrecorded_checks(request, is_filtered) {
-            let prefix = fold_case(prefix.trim_end_matches('/'));
+            let prefix = fold_case(&[descendant, prefix.trim_end_matches('/')].concat());
             self.for_each_rule(held, |rule| {
                 if rule.may_match_under(&prefix) {
                     rule.exercise(&["read", "list"]);
                 }
             });
+        }
+    }
+
+    /// Applies a lease watch for other tokens, in this namespace or in `descendant`. It checks their
+    /// policies, which the record does not name.
+    pub fn add_watch_for_others(&mut self, descendant: &str) {
+        let prefix = fold_case(descendant) + "sys/leases/";
+
+        let rules = self.0.values_mut().flat_map(|policy| &mut policy.rules);
+        for rule in rules
+            .filter(|rule| rule.may_match_under("sys/leases/") || rule.may_match_under(&prefix))
+        {
+            rule.exercise(&["read"]);
         }
     }
 

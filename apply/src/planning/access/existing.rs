@@ -259,7 +259,7 @@ impl Comparison<'_> {
         }
     }
 
-    fn gains(&self, tokens: &Tokens, label: &str, is_partial: bool) -> Vec<Line> {
+    pub fn gains(&self, tokens: &Tokens, label: &str, is_partial: bool) -> Vec<Line> {
         let mut lines = self.path_lines(tokens, label, is_partial);
         lines.retain(|line| line.effect != Effect::Loss);
         lines

@@ -9,6 +9,7 @@
 mod admission;
 mod bindings;
 mod compare;
+mod descendants;
 mod direction;
 mod directory;
 mod engine;
@@ -18,10 +19,14 @@ mod existing;
 mod links;
 mod methods;
 mod mfa;
+mod new_namespaces;
+mod path_query;
 mod principals;
 mod query;
+mod reach;
 mod report;
 mod restrictions;
+mod search;
 mod second_factor;
 mod similar;
 mod templates;
@@ -46,7 +51,9 @@ pub use self::{
     second_factor::{CodeRequired, SecondFactor},
 };
 pub(crate) use self::{
-    what::{what, what_tokens},
+    path_query::PathQuery,
+    second_factor::InheritedMfa,
+    what::{has_principal, what, what_tokens},
     who::{is_pattern, who},
 };
 

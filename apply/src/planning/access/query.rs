@@ -10,39 +10,81 @@ use super::{
     engine::Engine,
     existing,
     principals::{Principals, Role},
-    second_factor::{SecondFactor, SecondFactors},
+    second_factor::{InheritedMfa, SecondFactor, SecondFactors},
     token::Token,
 };
 use crate::{
     error::printable,
+    model::namespace_path::describe,
     reading::tokens::{Tally, TokenGroup},
 };
 
 /// The answer to a question about access.
+#[derive(Default)]
 pub struct AccessReview {
-    /// The rules that apply to new logins, sorted by principal.
+    /// The namespaces whose principals were evaluated. The root is an empty string.
+    pub namespaces: Vec<String>,
+    /// The rules that apply to new logins, sorted by namespace and principal.
     pub access: Vec<Access>,
     /// The rules that apply to existing service tokens, or `None` if those cannot be listed.
     pub tokens: Option<Vec<Access>>,
+    /// The rules on other paths that lead an ancestor's logins and tokens to the same access.
+    pub indirect: Vec<Access>,
     /// The reasons for which the answer may not be the one that was wanted.
     pub warnings: Vec<String>,
     /// The reasons for which entries may be missing or wrong. Empty if the answer is complete.
     pub incomplete: Vec<String>,
+    /// The limits that also apply to a complete answer.
+    pub not_covered: Vec<&'static str>,
+    /// The gap that unlisted tokens cause, unless the answer is only about the root namespace.
+    token_gap: Option<String>,
 }
 
 impl AccessReview {
     /// What no answer includes.
-    pub const NOT_COVERED: [&str; 4] = [
+    const NOT_COVERED: [&str; 4] = [
         "batch tokens that were issued earlier, which cannot be listed",
         "people who could grant themselves access by editing the configuration",
         "the external groups that an identity provider will report at the next login",
         "a kv secret's other routes, such as metadata/ and destroy/, unless the path names one",
     ];
+
+    /// Combines the answers of single namespaces.
+    pub(crate) fn combine(mut parts: Vec<Self>) -> Self {
+        parts.sort_by(|one, other| one.namespaces.cmp(&other.namespaces));
+        let is_only_root = parts.iter().all(|part| part.namespaces == [""]);
+
+        let mut all = Self {
+            not_covered: Self::NOT_COVERED.into(),
+            ..Self::default()
+        };
+        for part in parts {
+            all.namespaces.extend(part.namespaces);
+            all.access.extend(part.access);
+            all.indirect.extend(part.indirect);
+            if let Some(tokens) = part.tokens {
+                all.tokens.get_or_insert_default().extend(tokens);
+            }
+
+            all.warnings.extend(part.warnings);
+            all.incomplete.extend(part.incomplete);
+            all.incomplete
+                .extend(part.token_gap.filter(|_| !is_only_root));
+        }
+
+        for messages in [&mut all.warnings, &mut all.incomplete] {
+            let mut seen = BTreeSet::new();
+            messages.retain(|message| seen.insert(message.clone()));
+        }
+        all
+    }
 }
 
 /// What one rule allows one principal to do.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub struct Access {
+    /// The namespace of the principal, its policies and the rule. The root is an empty string.
+    pub namespace: String,
     /// A login, an entity or a group, or two of them that one token combines.
     pub principal: String,
     /// The names under which the principal's entity logs in, as in "ann at auth/oidc".
@@ -51,8 +93,11 @@ pub struct Access {
     pub is_default: bool,
     /// The pattern of the deciding rule.
     pub rule: String,
-    /// The path that was asked about, or an example of those that the rule decides on.
+    /// The path that was asked about, or an example of those that the rule decides on. It starts at
+    /// the root namespace.
     pub path: String,
+    /// The descendant namespaces in which the rule decides on some path. Only `what` lists them.
+    pub reaches: Vec<String>,
     /// The capabilities, or only `deny`.
     pub capabilities: Vec<String>,
     /// The policies that have the rule.
@@ -79,7 +124,7 @@ pub(super) struct Holder {
 
 /// The principals of a cluster, each with its token.
 pub(super) struct Holders<'e> {
-    engine: &'e Engine<'e>,
+    pub engine: &'e Engine<'e>,
     pub principals: Principals,
     /// In the order of the principals.
     pub all: Vec<Holder>,
@@ -88,7 +133,7 @@ pub(super) struct Holders<'e> {
 }
 
 impl<'e> Holders<'e> {
-    pub fn new(engine: &'e Engine<'e>) -> Self {
+    pub fn new(engine: &'e Engine<'e>, mfa: &'e InheritedMfa) -> Self {
         let principals = Principals::new(&[&engine.before]);
         let all = principals.all.iter().map(|principal| Holder {
             label: principal.label.clone(),
@@ -98,7 +143,7 @@ impl<'e> Holders<'e> {
         });
 
         let mut all = Vec::from_iter(all);
-        let second_factors = SecondFactors::new(engine, &principals.all, &all);
+        let second_factors = SecondFactors::new(engine, mfa, &principals.all, &all);
         for (principal, holder) in principals.all.iter().zip(&mut all) {
             holder.mfa = Some(second_factors.describe(principal, &holder.token));
         }
@@ -109,6 +154,39 @@ impl<'e> Holders<'e> {
             second_factors,
             entities: principals.entities_by_id(&engine.before),
             principals,
+        }
+    }
+
+    /// Returns the answer for this namespace, with the gaps that its evaluation has found.
+    pub fn review(&self, access: Vec<Access>, tokens: Vec<Access>) -> AccessReview {
+        let snapshot = self.engine.snapshot;
+        let unlisted = snapshot.tokens.unlisted;
+
+        // An unreadable namespace is a gap already.
+        let reason = unlisted.filter(|_| !snapshot.objects.is_empty());
+        let mut warnings = Vec::from_iter(reason.map(str::to_owned));
+        if let Some(reason) = self.second_factors.unknown()
+            && !access.is_empty()
+        {
+            warnings.push(printable(&format!(
+                "cannot tell which logins need a code: {reason}"
+            )));
+        }
+
+        AccessReview {
+            namespaces: vec![printable(&snapshot.namespace)],
+            access: merge(access),
+            tokens: unlisted.is_none().then(|| merge(tokens)),
+            indirect: Vec::new(),
+            warnings,
+            incomplete: self.engine.located_gaps(),
+            not_covered: AccessReview::NOT_COVERED.into(),
+            token_gap: reason.map(|_| {
+                printable(&format!(
+                    "this token cannot list the existing tokens of {}",
+                    describe(&snapshot.namespace)
+                ))
+            }),
         }
     }
 
@@ -197,6 +275,7 @@ impl Engine<'_> {
             .then_some("has parameter or wrapping constraints");
 
         Access {
+            namespace: printable(&self.snapshot.namespace),
             principal: printable(&holder.label),
             aliases: holder
                 .aliases
@@ -205,7 +284,12 @@ impl Engine<'_> {
                 .collect(),
             is_default: policies == [DEFAULT] && has_built_in(&self.before, DEFAULT),
             rule: printable(&self.display(permissions.rule.as_deref().unwrap_or_default())),
-            path: printable(&self.display(path)),
+            path: printable(&format!(
+                "{}{}",
+                self.snapshot.namespace,
+                self.display(path)
+            )),
+            reaches: Vec::new(),
             capabilities: if permissions.is_denied {
                 vec!["deny".to_owned()]
             } else {
@@ -229,27 +313,17 @@ impl Engine<'_> {
         }
     }
 
-    pub(super) fn review(&self, access: Vec<Access>, tokens: Vec<Access>) -> AccessReview {
-        let unlisted = self.snapshot.tokens.unlisted;
-        let mut warnings = Vec::from_iter(unlisted.map(str::to_owned));
-        if let Some(reason) = &self.snapshot.unknown_mfa
-            && !access.is_empty()
-        {
-            warnings.push(printable(&format!(
-                "cannot tell which logins need a code: {reason}"
-            )));
-        }
-
-        AccessReview {
-            access: merge(access),
-            tokens: unlisted.is_none().then(|| merge(tokens)),
-            warnings,
-            incomplete: self
-                .reported_gaps()
-                .iter()
-                .map(|gap| printable(gap))
-                .collect(),
-        }
+    /// Returns the gaps for a report that can have several namespaces.
+    pub(super) fn located_gaps(&self) -> Vec<String> {
+        let namespace = &self.snapshot.namespace;
+        let located = self.gaps().into_iter().map(|gap| {
+            if namespace.is_empty() || gap.contains(&format!(" {namespace}")) {
+                printable(&gap)
+            } else {
+                printable(&format!("in {namespace}, {gap}"))
+            }
+        });
+        located.collect()
     }
 }
 

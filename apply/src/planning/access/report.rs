@@ -70,6 +70,10 @@ impl Line {
         }
     }
 
+    pub(super) fn pattern(&self) -> Option<&str> {
+        Some(&self.difference.as_ref()?.pattern)
+    }
+
     /// Returns whether the other line is this one, for some values of its placeholders.
     pub(super) fn covers(&self, other: &Self) -> bool {
         self.difference
@@ -128,6 +132,7 @@ impl Engine<'_> {
             lines.entry(label).or_default().insert(line);
         }
 
+        comparison.add_reaching_rules(&mut lines);
         NewLinks::report_tokens(&comparison, &mut lines);
         if let Some(reason) = self.snapshot.tokens.unlisted {
             comparison.add_possible_tokens(&mut lines);
@@ -200,14 +205,39 @@ impl Engine<'_> {
         }
         let mut blocks: Vec<_> = grouped
             .into_iter()
-            .map(|(lines, labels)| (labels, lines))
+            .map(|(lines, labels)| (labels, self.name_descendants(lines)))
             .collect();
         blocks.sort();
-        Report {
+
+        let mut report = Report {
             blocks,
-            gaps: self.reported_gaps(),
+            gaps: self.gaps(),
             not_covered: Vec::new(),
+        };
+
+        // A gain is found by its path, so an unlisted descendant only lacks its name.
+        if !report.has_only_losses() {
+            let unlisted = self.snapshot.descendants.gaps.iter();
+            report
+                .gaps
+                .extend(unlisted.map(|gap| format!("not all namespaces are named: {gap}")));
         }
+
+        report
+    }
+
+    fn name_descendants(&self, lines: BTreeSet<Line>) -> BTreeSet<Line> {
+        let named = lines.into_iter().map(|mut line| {
+            let gain = line
+                .difference
+                .as_ref()
+                .filter(|_| line.effect != Effect::Loss);
+            line.text
+                .extend(gain.and_then(|gain| self.descendants.describe(gain)));
+            line
+        });
+
+        named.collect()
     }
 
     pub(super) fn line(&self, difference: Difference, suffix: &str) -> Line {

@@ -13,7 +13,7 @@ use super::{
     query::Holder,
     token::Token,
 };
-use crate::error::printable;
+use crate::{error::printable, model::address::TOKEN_METHOD};
 
 /// Whether logins need a one-time code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,10 +57,20 @@ pub struct SecondFactor {
     pub unenforced_at: BTreeSet<String>,
 }
 
-/// Evaluates a cluster's enforcements for its principals.
+/// The enforcements that a namespace inherits from its ancestors.
+#[derive(Default)]
+pub(crate) struct InheritedMfa {
+    /// The types of auth methods, each with the path of an enforcement on it, such as `/shop/staff`.
+    pub types: Vec<(String, String)>,
+    /// The reason for which an ancestor's enforcements could not be read.
+    pub unknown: Option<String>,
+}
+
+/// Evaluates a namespace's enforcements for its principals.
 pub(super) struct SecondFactors<'e> {
     engine: &'e Engine<'e>,
     coverage: Coverage<'e>,
+    inherited: &'e InheritedMfa,
     /// The enforcements on some of the entities, or some of the external groups, of an auth method.
     partial: BTreeMap<(Role, String), BTreeSet<String>>,
     /// The logins of each group's members and external subgroups, by group key.
@@ -76,11 +86,17 @@ struct Logins {
 
 impl<'e> SecondFactors<'e> {
     /// `holders` has the token of each principal.
-    pub fn new(engine: &'e Engine<'e>, principals: &[Principal], holders: &[Holder]) -> Self {
+    pub fn new(
+        engine: &'e Engine<'e>,
+        inherited: &'e InheritedMfa,
+        principals: &[Principal],
+        holders: &[Holder],
+    ) -> Self {
         let world = &engine.before;
         let mut factors = Self {
             engine,
             coverage: Coverage::new(world),
+            inherited,
             partial: BTreeMap::new(),
             groups: BTreeMap::new(),
         };
@@ -116,6 +132,15 @@ impl<'e> SecondFactors<'e> {
         factors
     }
 
+    /// Returns the reason for which some enforcements could not be read.
+    pub fn unknown(&self) -> Option<&String> {
+        self.engine
+            .snapshot
+            .unknown_mfa
+            .as_ref()
+            .or(self.inherited.unknown.as_ref())
+    }
+
     /// Describes the logins of `principal` that lead to `token`, which may have other parts too.
     pub fn describe(&self, principal: &Principal, token: &Token) -> SecondFactor {
         let snapshot = self.engine.snapshot;
@@ -129,7 +154,12 @@ impl<'e> SecondFactors<'e> {
         }
 
         let is_enforced = !logins.enforcements.is_empty();
-        let required = if snapshot.unknown_mfa.is_some() || !snapshot.access_gaps.is_empty() {
+        let may_inherit_more =
+            self.inherited.unknown.is_some() && !(is_enforced && logins.unenforced_at.is_empty());
+        let required = if may_inherit_more
+            || snapshot.unknown_mfa.is_some()
+            || !snapshot.access_gaps.is_empty()
+        {
             logins.unenforced_at.clear();
             CodeRequired::Unknown
         } else if !is_enforced {
@@ -172,7 +202,18 @@ impl<'e> SecondFactors<'e> {
     }
 
     fn enforcements(&self, mount: Option<&str>, token: &Token) -> Vec<String> {
-        let required = self.coverage.required(mount, token);
+        let mut required = self.coverage.required(mount, token);
+
+        if let Some(mount) = mount.filter(|mount| *mount != TOKEN_METHOD) {
+            let method = self.engine.before.method_type(mount);
+            let inherited = self
+                .inherited
+                .types
+                .iter()
+                .filter(|(enforced, _)| enforced == method);
+            required.extend(inherited.map(|(_, name)| name.as_str()));
+        }
+
         required.into_iter().map(printable).collect()
     }
 }

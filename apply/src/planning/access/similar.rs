@@ -129,7 +129,8 @@ impl Similar {
                     .is_some_and(|next| next.starts_with(head))
         };
 
-        let mut segments = BTreeSet::new();
+        // A template's value can name a new namespace.
+        let mut segments = BTreeSet::from_iter(new_namespace_heads(worlds));
         for (name, parsed) in worlds.iter().flat_map(|world| engine.all_policies(world)) {
             if parsed.heads.iter().any(is_near) {
                 self.policies.insert(name.to_owned());
@@ -259,5 +260,11 @@ fn changed_heads(
             changed.contains(name) || (has_new_identity && !parsed.variables.is_empty())
         })
         .flat_map(|(_, parsed)| parsed.heads.clone())
+        .chain(new_namespace_heads(worlds))
         .collect()
+}
+
+fn new_namespace_heads(worlds: &[&World<'_>]) -> Vec<String> {
+    let paths = worlds.iter().flat_map(|world| &world.new_namespaces);
+    paths.map(|path| path.to_lowercase()).collect()
 }

@@ -70,7 +70,7 @@ impl Comparison<'_> {
         let mut candidates = BTreeSet::new();
         let mut tries_slashes = false;
 
-        if tokens[0].changed(&tokens[1]).next().is_none() {
+        if tokens[0].changed(&tokens[1]).next().is_none() && !self.new_namespaces.affects(tokens) {
             return candidates;
         }
         for (parsed, values) in policies() {
@@ -100,7 +100,10 @@ impl Comparison<'_> {
                 .iter()
                 .filter_map(|token| engine.compile(token, engine.now)),
         );
-        let patterns = PathClasses::patterns(&acls);
+        let mut patterns = PathClasses::patterns(&acls);
+        let created = self.new_namespaces.paths.iter();
+        patterns.extend(created.map(|path| (format!("{path}*"), true)));
+
         for (template, is_changed) in patterns
             .iter()
             .filter(|(one, _)| placeholders(one).next().is_some())

@@ -1,6 +1,6 @@
 //! The objects of a cluster at one time, with the indexes that a login uses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) use tenure_access_model::{AliasKey, group_alias_key};
 use tenure_access_model::{AliasOwners, Directory, alias_key, policy_name};
@@ -9,8 +9,9 @@ use super::directory;
 use crate::{
     model::{
         address::Address,
+        name_routes::AuthMount,
         names::auth_mount,
-        schema::Kind,
+        schema::{self, Kind},
         stored::Stored,
         system::{ENTITY_ALIAS, GROUP_ALIAS, MEMBER_ENTITIES, MEMBER_GROUPS, string_map},
         value::{Values, names, strings, text},
@@ -58,6 +59,8 @@ pub(super) struct World<'a> {
     pub snapshot: &'a Snapshot,
     pub objects: BTreeMap<String, Entry<'a>>,
     pub policies: BTreeMap<&'a str, &'a Values>,
+    /// The paths of the children that the changes create, such as `shop/`.
+    pub new_namespaces: BTreeSet<String>,
     pub directory: Directory,
     /// The aliases of each entity and group, by its key.
     pub aliases: BTreeMap<String, Vec<(AliasKey, Entry<'a>)>>,
@@ -113,6 +116,7 @@ impl<'a> World<'a> {
             snapshot,
             objects,
             policies: BTreeMap::new(),
+            new_namespaces: BTreeSet::new(),
             directory: Directory::default(),
             aliases: BTreeMap::new(),
             entities: BTreeMap::new(),
@@ -122,6 +126,11 @@ impl<'a> World<'a> {
         for entry in Vec::from_iter(world.objects.values().copied()) {
             match entry.address.kind() {
                 Kind::Policy => drop(world.policies.insert(&entry.address.name, entry.values)),
+                Kind::Namespace if entry.stored.is_none() => {
+                    world
+                        .new_namespaces
+                        .insert(format!("{}/", entry.address.name));
+                }
                 _ => world.add_alias(entry),
             }
         }
@@ -198,6 +207,23 @@ impl<'a> World<'a> {
     /// Returns the accessor of an auth method, or a stand-in if the method is new.
     pub fn accessor(&self, path: &str) -> String {
         self.snapshot.names.id_or_sample(&Address::for_mount(path))
+    }
+
+    /// Returns the auth methods whose type is known.
+    pub fn auth_mounts(&self) -> Vec<AuthMount> {
+        self.objects
+            .values()
+            .filter(|entry| entry.address.mount.starts_with("auth/"))
+            .filter_map(|entry| {
+                let path = &entry.address.mount;
+                Some(AuthMount {
+                    backend: schema::backend(entry.address, entry.values)?,
+                    path: path.clone(),
+                    accessor: self.accessor(path),
+                    keeps_case: self.keeps_case(path),
+                })
+            })
+            .collect()
     }
 
     /// Returns the type of an auth method.

@@ -16,12 +16,18 @@ pub(super) enum Section {
 /// The properties that the requests in one row share.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct Activity {
-    /// The API path. For a watch of a directory, it ends in `/*`.
+    /// The API path, from the root namespace. For a watch of a directory, it ends in `/*`.
     pub path: String,
+    /// The path of the request's namespace. The root is an empty string.
+    pub namespace: String,
+    /// Its ID, which changes if it is deleted and created again. Empty if it was not found.
+    pub namespace_id: String,
     /// The recorded operation, `watch` or `subscribe`.
     pub operation: String,
     /// The display name of the token, with its role if it has one.
     pub caller: String,
+    /// The path of the token's namespace.
+    pub caller_namespace: String,
     /// The caller's entity ID, if any.
     pub entity_id: String,
     /// The hash of the token, if the caller has no entity.
@@ -37,7 +43,7 @@ impl Activity {
         let Record { auth, request, .. } = record;
         let section = section(record);
 
-        let mut path = sanitized(&request.path);
+        let mut path = sanitized(&request.full_path());
         let mut operation = request.operation.as_str();
         if request.is_directory_watch() {
             path = format!("{}/*", path.trim_end_matches('/'));
@@ -53,8 +59,11 @@ impl Activity {
 
         Self {
             path,
+            namespace: sanitized(&request.namespace.path),
+            namespace_id: sanitized(request.namespace.id()),
             operation: sanitized(operation),
             caller: sanitized(caller.trim()),
+            caller_namespace: sanitized(&auth.namespace.path),
             entity_id: sanitized(&auth.entity_id),
             token_hash: if auth.entity_id.is_empty() {
                 only_hash(&request.client_token)

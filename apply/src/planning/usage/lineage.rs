@@ -15,7 +15,7 @@ use crate::{
 pub struct CreatedToken {
     /// The time of the request.
     pub time: AuditTime,
-    /// The path of the request.
+    /// The path of the request, from the root namespace.
     pub path: String,
     /// The accessor as it was recorded. A batch token has none.
     pub accessor: String,
@@ -137,7 +137,7 @@ impl Lineage {
         if record.request.creates_token() || !self.created.contains_key(key) {
             let token = CreatedToken {
                 time: record.time,
-                path: sanitized(&record.request.path),
+                path: sanitized(&record.request.full_path()),
                 accessor: sanitized(accessor),
                 token_hash: if response.auth.is_some() {
                     only_hash(hash)

@@ -18,6 +18,7 @@ mod tests;
 
 use serde::Serialize;
 
+pub(super) use self::person::is_id;
 pub use self::{
     activity::Activity,
     lineage::CreatedToken,
@@ -28,12 +29,17 @@ use self::{lineage::Lineage, path_filter::PathFilter, tally::Tally};
 use crate::{
     error::Result,
     limits::AUDIT_PASSES_MAX,
+    model::audit_record::sanitized,
     reading::audit_files::{AuditFiles, Coverage},
 };
 
 /// The requests that match a query. Each list of requests is sorted by path.
 #[derive(Default, Serialize)]
 pub struct Usage {
+    /// The path that was searched, from the root namespace.
+    pub path: Option<String>,
+    /// The reasons for which the query may not be the intended one.
+    pub warnings: Vec<String>,
     /// Reads, watches, and writes that issue a credential or use a key.
     pub reads: Vec<UsageRow>,
     /// Lists, lookups and event subscriptions, which return no secret values.
@@ -51,7 +57,38 @@ pub struct Usage {
     pub coverage: Coverage,
 }
 
+impl Usage {
+    /// Adds a warning if the selected namespace may be the reason that a path has no reads.
+    pub fn check_namespace(&mut self, selected: &str) {
+        let Some(local) = self
+            .path
+            .as_ref()
+            .and_then(|path| path.strip_prefix(selected))
+        else {
+            return;
+        };
+        if selected.is_empty() || !self.reads.is_empty() {
+            return;
+        }
+
+        if !self
+            .coverage
+            .namespaces
+            .iter()
+            .any(|path| path.starts_with(selected))
+        {
+            self.warnings.push(format!(
+                "the files have no request in the namespace {selected}; check its spelling"
+            ));
+        }
+        if local.starts_with(selected) {
+            self.warnings.push(format!("the path is relative to the selected namespace; for {local} from the root, use -namespace=root"));
+        }
+    }
+}
+
 /// Lists the requests at or under `path` by `subject` and its descendants. `None` matches everything.
+/// The path starts at the root namespace.
 ///
 /// # Errors
 /// Fails if the path or the period is invalid, or if a file cannot be opened.
@@ -94,6 +131,7 @@ pub fn used(
         }
     };
 
+    usage.path = path.map(sanitized);
     if filter.is_some() {
         usage.coverage.not_covered.extend([
             "access under another path: a mount's earlier path, a snapshot, or the unwrapping of a response",

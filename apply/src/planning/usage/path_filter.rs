@@ -4,10 +4,10 @@ use tenure_core::types::Path;
 
 use crate::{
     error::{Error, Result},
-    model::{audit_record::RequestPart, schema::KV_SECRET_ROUTES},
+    model::{audit_record::RequestPart, namespace_path::local_pattern, schema::KV_SECRET_ROUTES},
 };
 
-/// Selects a path and everything under it.
+/// Selects a path and everything under it. The path starts at the root namespace.
 pub(super) struct PathFilter(String);
 
 impl PathFilter {
@@ -24,10 +24,26 @@ impl PathFilter {
     }
 
     pub fn matches(&self, request: &RequestPart) -> bool {
+        let namespace = &request.namespace.path;
+        if !namespace.is_empty() && covers(&self.0, namespace, false) {
+            return true;
+        }
+        let Some(pattern) = local_pattern(&self.0, namespace) else {
+            return false;
+        };
+
+        // The record of a request that could not enter its namespace has no mount.
+        if !namespace.is_empty()
+            && request.mount_type.is_empty()
+            && may_be_secret(pattern, &request.path)
+        {
+            return true;
+        }
+
         let is_watch = request.is_directory_watch();
         if request.mount_type != "kv" {
             // Many other backends ignore the case of names.
-            let pattern = self.0.to_lowercase();
+            let pattern = pattern.to_lowercase();
             let path = request.path.to_lowercase();
 
             // A lease's ID starts with the path that issued it.
@@ -37,13 +53,24 @@ impl PathFilter {
         }
 
         // A record does not have the kv version, so both are tried.
-        let is_match = |path: &str| covers(&self.0, path, is_watch);
+        let is_match = |path: &str| covers(pattern, path, is_watch);
         let (route, name) = request.route();
         is_match(&request.path)
             || (KV_SECRET_ROUTES.contains(&route)
                 && is_match(&format!("{}{name}", request.mount_point)))
             || (is_watch && route == "metadata" && is_match(&request.with_route("data")))
     }
+}
+
+/// Returns whether `path` is the API path of a secret under `pattern`, for any kv version 2 mount.
+fn may_be_secret(pattern: &str, path: &str) -> bool {
+    KV_SECRET_ROUTES.iter().any(|route| {
+        covers(
+            pattern,
+            &path.replacen(&format!("/{route}/"), "/", 1),
+            false,
+        )
+    })
 }
 
 /// Returns whether `path` is at or under `pattern`. A watched directory can also be above it.

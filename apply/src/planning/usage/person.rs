@@ -10,7 +10,7 @@ use super::login_trace::{AliasPattern, Fit, LoginTrace, best_fit};
 use crate::{
     limits::PROBLEMS_SHOWN_MAX,
     model::{
-        audit_record::{Auth, Record, sanitized},
+        audit_record::{Auth, NamespacePart, Record, sanitized},
         value::{strings, text},
     },
     reading::{api::key_info, audit_files::Coverage},
@@ -20,6 +20,14 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Person {
     pub entity_ids: BTreeSet<String>,
+    /// The path of their namespace. The same login in another one is another person's.
+    pub namespace: String,
+    /// Its ID, if the server or a record has shown it.
+    pub namespace_id: Option<String>,
+    /// Whether a record of the requested entity has settled the namespace.
+    is_located: bool,
+    /// Whether the records have entities of other namespaces.
+    has_other_namespaces: bool,
     /// The name or the ID that was asked for, in lower case.
     name: String,
     /// The entities that the server has under that name.
@@ -80,12 +88,16 @@ impl Person {
     /// Returns a number that grows whenever more records may match.
     pub fn size(&self) -> usize {
         let mounts: usize = self.aliases.iter().map(|alias| alias.prefixes.len()).sum();
-        self.entity_ids.len() + self.other_logins.len() + mounts
+        self.entity_ids.len() + self.other_logins.len() + mounts + usize::from(self.is_located)
     }
 
     /// Learns from a record, and returns whether its caller has one of the entities.
     pub fn follow(&mut self, record: &Record) -> bool {
         let Record { auth, request, .. } = record;
+
+        if auth.entity_id == self.name || self.current_ids.contains(&auth.entity_id) {
+            self.locate(&auth.namespace);
+        }
 
         // An auth method keeps its accessor when it moves.
         for alias in &mut self.aliases {
@@ -96,6 +108,7 @@ impl Person {
 
         if let Some(issued) = &record.response.auth
             && request.creates_token()
+            && self.is_home(&request.namespace)
             && request.parameter("entity_alias").is_some()
             && issued.entity_id != auth.entity_id
         {
@@ -105,6 +118,11 @@ impl Person {
         if auth.entity_id.is_empty() {
             return false;
         }
+        if !self.is_home(&auth.namespace) {
+            self.has_other_namespaces = true;
+            return self.entity_ids.contains(&auth.entity_id);
+        }
+
         if self.has_name(auth) {
             self.entity_ids.insert(auth.entity_id.clone());
         }
@@ -113,6 +131,37 @@ impl Person {
         }
 
         self.entity_ids.contains(&auth.entity_id)
+    }
+
+    /// Returns whether a recorded namespace may be the person's.
+    fn is_home(&self, recorded: &NamespacePart) -> bool {
+        recorded.path == self.namespace
+            && self
+                .namespace_id
+                .as_ref()
+                .is_none_or(|id| id == recorded.id())
+    }
+
+    fn is_home_known(&self) -> bool {
+        self.namespace.is_empty() || self.namespace_id.is_some()
+    }
+
+    /// Adopts the namespace of a record of the requested entity, which may have been deleted since.
+    fn locate(&mut self, recorded: &NamespacePart) {
+        if self.is_located || (self.is_home_known() && self.is_home(recorded)) {
+            return;
+        }
+
+        if !self.is_home(recorded) {
+            self.others.clear();
+            self.others_display_names.clear();
+        }
+        self.undecided.clear();
+        self.shows_login.clear();
+
+        self.namespace.clone_from(&recorded.path);
+        self.namespace_id = Some(recorded.id().to_owned());
+        self.is_located = true;
     }
 
     /// Returns whether a token has the name of a person whom the server does not know.
@@ -159,7 +208,7 @@ impl Person {
                 .iter()
                 .any(|alias| alias.is_obscured_in(&trace));
 
-        if fit == Fit::Exact && !is_ambiguous {
+        if fit == Fit::Exact && !is_ambiguous && self.is_home_known() {
             self.entity_ids.insert(id.clone());
         } else {
             self.undecided.insert(id.clone(), auth.display_name.clone());
@@ -242,10 +291,13 @@ impl Person {
         coverage
             .not_covered
             .push("an earlier entity that the server does not list, if the files show no token from the login itself");
+        if self.has_other_namespaces {
+            coverage.not_covered.push("entities with the same name in other namespaces, including a deleted one with the same path");
+        }
     }
 }
 
-pub(super) fn is_id(name: &str) -> bool {
+pub(in crate::planning) fn is_id(name: &str) -> bool {
     name.split('-').map(str::len).eq([8, 4, 4, 4, 12])
 }
 

@@ -219,7 +219,7 @@ impl Cluster for LargeCluster {
 
 #[test]
 fn an_entity_is_found_in_a_list_without_details() {
-    let lookup = Subject::Entity("ann").resolve(Ok(&LargeCluster));
+    let lookup = Subject::Entity("ann").resolve(Ok(&LargeCluster), "");
 
     let subject = lookup.now_or_never().unwrap().unwrap();
 
@@ -247,4 +247,35 @@ fn without_a_server_any_other_entity_may_be_an_earlier_one() {
     );
 
     assert!(usage.coverage.incomplete[0].contains("no server returned"));
+}
+
+#[test]
+fn a_login_is_followed_only_in_its_own_namespace() {
+    let records = [
+        ("root", "", "root"),
+        ("deleted", "a/", "1"),
+        ("earlier", "a/", "2"),
+        ("sibling", "b/", "3"),
+        (ID, "a/", "2"),
+    ];
+    let lines = records.map(|(entity, path, id)| {
+        let mut record = read(entity, "corp-ann", &json!({}));
+        record["auth"]["namespace"] = json!({ "id": id, "path": path });
+        record.to_string()
+    });
+
+    for namespace_id in [Some("2".to_owned()), None] {
+        let mut person = person(&alias("jwt", "ann"), &json!({}));
+        person.namespace = "a/".to_owned();
+        person.namespace_id = namespace_id;
+        let subject = ResolvedSubject {
+            person: Some(person),
+            ..ResolvedSubject::default()
+        };
+
+        let usage = report_on(&lines, None, Some(subject));
+
+        assert_eq!(paths(&usage), [ID, "earlier"]);
+        assert!(usage.coverage.incomplete.is_empty());
+    }
 }

@@ -11,9 +11,10 @@ use super::{
 use crate::{
     error::{Error, Result},
     model::value::{strings, text},
+    planning::review::{entity_namespace, namespace_id},
     reading::{
         api::{Api, concurrently, key_info},
-        cluster::{BoxFuture, Cluster, Method},
+        cluster::{BoxFuture, Cluster, InNamespace, Method},
     },
 };
 
@@ -48,10 +49,15 @@ impl Subject<'_> {
     }
 
     /// Looks up hashes or entity IDs. `cluster` is a connection, or the reason that there is none.
+    /// An entity's name is looked up only in `namespace`, and an ID also in its descendants.
     ///
     /// # Errors
     /// Fails if the value is empty or a malformed hash, or if a token cannot be hashed.
-    pub async fn resolve(self, cluster: Result<&dyn Cluster, &str>) -> Result<ResolvedSubject> {
+    pub async fn resolve(
+        self,
+        cluster: Result<&dyn Cluster, &str>,
+        namespace: &str,
+    ) -> Result<ResolvedSubject> {
         let api = cluster.map(Api).map_err(Error::new);
         let mut resolved = ResolvedSubject::default();
 
@@ -81,17 +87,30 @@ impl Subject<'_> {
                 }
                 resolved.tokens.insert(accessor.to_owned());
             }
-            Self::Entity(name) => resolved.set_entity(name, read_entities(api, name).await),
+            Self::Entity(name) => {
+                resolved.set_entity(name, namespace, find_entities(api, name, namespace).await)
+            }
         }
 
         Ok(resolved)
     }
 }
 
+/// The entities with one ID, name or alias.
+#[derive(Default)]
+struct FoundEntities {
+    namespace: String,
+    namespace_id: Option<String>,
+    /// Their reads.
+    entities: Vec<Value>,
+    /// The list of all entities in their namespace.
+    listing: Value,
+}
+
 impl ResolvedSubject {
-    fn set_entity(&mut self, name: &str, found: Result<(Vec<Value>, Value)>) {
+    fn set_entity(&mut self, name: &str, namespace: &str, found: Result<FoundEntities>) {
         let problem = match &found {
-            Ok((entities, _)) if entities.is_empty() => {
+            Ok(found) if found.entities.is_empty() => {
                 Some("the server has no such entity or alias".to_owned())
             }
             Ok(_) => None,
@@ -106,14 +125,23 @@ impl ResolvedSubject {
             )),
         }
 
-        let (entities, listing) = found.unwrap_or_default();
-        self.person = Some(Person::new(name, &entities, &listing));
+        let found = found.unwrap_or_else(|_| FoundEntities {
+            namespace: namespace.to_owned(),
+            ..FoundEntities::default()
+        });
+
+        let mut person = Person::new(name, &found.entities, &found.listing);
+        person.namespace = found.namespace;
+        person.namespace_id = found.namespace_id;
+        self.person = Some(person);
     }
 }
 
 /// Returns the hash of a value for each audit device.
 async fn hashes(api: Result<Api<'_>>, value: &str) -> Result<BTreeSet<String>> {
-    let api = api?;
+    // Only the root namespace has audit devices.
+    let root = InNamespace::new(api?.0, "");
+    let api = Api(&root);
     let devices = api.get("sys/audit").await?;
 
     let mut hashes = BTreeSet::new();
@@ -131,9 +159,26 @@ async fn hashes(api: Result<Api<'_>>, value: &str) -> Result<BTreeSet<String>> {
     Ok(hashes)
 }
 
-/// Returns the reads of all entities with this ID, name or alias, and the list of entities.
-async fn read_entities(api: Result<Api<'_>>, name: &str) -> Result<(Vec<Value>, Value)> {
+async fn find_entities(api: Result<Api<'_>>, name: &str, namespace: &str) -> Result<FoundEntities> {
     let api = api?;
+    let found = read_entities(api.0, name, namespace).await?;
+
+    if found.entities.is_empty()
+        && is_id(name)
+        && let Some(descendant) = entity_namespace(api, name).await?
+    {
+        return read_entities(api.0, name, &descendant).await;
+    }
+    Ok(found)
+}
+
+async fn read_entities(
+    cluster: &dyn Cluster,
+    name: &str,
+    namespace: &str,
+) -> Result<FoundEntities> {
+    let home = InNamespace::new(cluster, namespace);
+    let api = Api(&home);
     let listing = list_entities(api).await?;
     let name = name.to_lowercase();
     let has_name = |object: &Value| text(&object["name"]).to_lowercase() == name;
@@ -150,7 +195,19 @@ async fn read_entities(api: Result<Api<'_>>, name: &str) -> Result<(Vec<Value>, 
         }
     }
 
-    Ok((entities, listing))
+    // A name that the server does not know may be from an earlier namespace with this path.
+    let namespace_id = if entities.is_empty() && !is_id(&name) {
+        None
+    } else {
+        namespace_id(cluster, namespace).await?
+    };
+
+    Ok(FoundEntities {
+        namespace: namespace.to_owned(),
+        namespace_id,
+        entities,
+        listing,
+    })
 }
 
 /// Lists all entities with their details, which the server omits from a very large list.

@@ -51,7 +51,7 @@ impl Tally {
         let request = &record.request;
         let id = self
             .hasher
-            .hash_one((&request.id, &request.path, &request.client_token));
+            .hash_one((&request.id, request.full_path(), &request.client_token));
         let mut row = UsageRow {
             activity: Activity::new(record),
             count: 1,

@@ -209,7 +209,7 @@ fn a_login_that_waits_for_a_code_is_not_a_failure() {
 }
 
 #[test]
-fn a_record_from_a_namespace_is_not_read_as_the_roots() {
+fn a_namespace_without_a_path_is_not_read_as_the_root() {
     for (part, id) in [("request", "root"), ("request", "0a1b"), ("auth", "0a1b")] {
         let mut record: Value = serde_json::from_str(&read(1, "secret/a")).unwrap();
         record[part]["namespace"] = json!({ "id": id });
@@ -218,5 +218,42 @@ fn a_record_from_a_namespace_is_not_read_as_the_roots() {
 
         assert_eq!(usage.reads.is_empty(), id != "root", "{part}");
         assert_eq!(usage.coverage.incomplete.is_empty(), id == "root", "{part}");
+    }
+}
+
+#[test]
+fn paths_are_matched_from_the_root_namespace() {
+    let files = [
+        ("root", ""),
+        ("1", "a/"),
+        ("2", "a/"),
+        ("3", "a/eu/"),
+        ("4", "A/"),
+        ("5", "ab/"),
+    ]
+    .map(|(id, path)| {
+        let mut record: Value = serde_json::from_str(&read(1, "secret/data/app")).unwrap();
+        record["request"]["namespace"] = json!({ "id": id, "path": path });
+        record.to_string()
+    });
+
+    for (path, expected) in [
+        ("secret/app", "root"),
+        ("a/secret/app", "1 2"),
+        ("a/eu/secret/data/app", "3"),
+        ("a", "3 1 2"),
+        ("a*", "3 1 2 5"),
+        ("+/secret/app", "4 1 2 5"),
+        ("eu/secret/app", ""),
+    ] {
+        let usage = report(&files, Some(path), None);
+
+        let ids = Vec::from_iter(
+            usage
+                .reads
+                .iter()
+                .map(|row| row.activity.namespace_id.as_str()),
+        );
+        assert_eq!(ids.join(" "), expected, "{path}");
     }
 }

@@ -2,12 +2,13 @@
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use tenure_apply::{Access, AccessReview, Cluster, CodeRequired, Error, SecondFactor};
+use tenure_apply::{Access, AccessReview, Cluster, CodeRequired, Error, Scope, SecondFactor};
 
 use super::{
     failure,
     session::{Session, SessionArgs},
     usage::{self, UnusedArgs, UsedArgs},
+    usage_tables::{names, namespace_cell},
 };
 use crate::{
     commands::common::Context,
@@ -17,7 +18,8 @@ use crate::{
 
 const HELP: &str = "Exits 0 if the answer is complete, 2 if it is incomplete, and 1 on error. A complete \
      answer needs list and read on all auth methods, policies, entities and groups. Existing tokens are \
-     included with list and sudo on auth/token/accessors. The MFA column needs list and read on identity/mfa/*.";
+     included with list and sudo on auth/token/accessors. The MFA column needs list and read on identity/mfa/*. \
+     With namespaces, these permissions are needed in each one that is evaluated.";
 
 /// The exit code of an incomplete answer.
 const INCOMPLETE: u8 = 2;
@@ -50,13 +52,21 @@ pub(crate) enum ReviewCommand {
 #[derive(Args, Debug)]
 pub(crate) struct WhoArgs {
     /// API path, or the path of a kv secret as for `tenure kv get`. A final / selects a directory. A
-    /// final * and a segment + match as in a policy
+    /// final * and a segment + match as in a policy. It can start with a descendant namespace
     #[arg(value_name = "PATH")]
     path: String,
 
     /// Mount path, if PATH does not include it
     #[arg(long, value_name = "PATH")]
     mount: Option<String>,
+
+    /// Omit the principals and tokens of the namespaces above the path's, which can also have access
+    #[arg(long)]
+    no_ancestors: bool,
+
+    /// Omit the descendant namespaces that a wildcard or a directory leads into
+    #[arg(long)]
+    no_descendants: bool,
 
     #[command(flatten)]
     session: SessionArgs,
@@ -69,13 +79,17 @@ pub(crate) struct WhoArgs {
 #[derive(Args, Debug)]
 pub(crate) struct WhatArgs {
     /// Path of a user or role, entity/NAME, group/NAME, an entity ID, or a name or alias, which
-    /// selects all of them
+    /// selects all of them in one namespace. It can start with a descendant namespace
     #[arg(value_name = "PRINCIPAL", required_unless_present = "accessor")]
     principal: Option<String>,
 
     /// List what the token with this accessor can do
     #[arg(long, value_name = "ACCESSOR", conflicts_with = "principal")]
     accessor: Option<String>,
+
+    /// Do not list the descendant namespaces that each rule reaches
+    #[arg(long)]
+    no_descendants: bool,
 
     #[command(flatten)]
     session: SessionArgs,
@@ -110,7 +124,7 @@ async fn review(command: ReviewCommand, context: &mut Context<'_>) -> Result<u8,
 
     let is_what = matches!(command, ReviewCommand::What(_));
     output.show(
-        &Report::flat(table(&review, is_what), document(&review))?,
+        &Report::flat(table(&review, is_what), document(&review, is_what))?,
         context.env,
         context.console,
     )?;
@@ -125,14 +139,25 @@ async fn read_review(
         ReviewCommand::Who(args) => {
             let mount = args.mount.as_deref().unwrap_or_default().trim_matches('/');
             let path = format!("{mount}/{}", args.path.trim_start_matches('/'));
-            tenure_apply::who(cluster, &path).await
+            let scope = Scope {
+                no_ancestors: args.no_ancestors,
+                no_descendants: args.no_descendants,
+            };
+
+            tenure_apply::who(cluster, &path, scope).await
         }
-        ReviewCommand::What(args) => match &args.accessor {
-            Some(accessor) => tenure_apply::what_token(cluster, accessor).await,
-            None => {
-                tenure_apply::what(cluster, args.principal.as_deref().unwrap_or_default()).await
+        ReviewCommand::What(args) => {
+            let principal = args.principal.as_deref().unwrap_or_default();
+            let scope = Scope {
+                no_descendants: args.no_descendants,
+                ..Scope::default()
+            };
+
+            match &args.accessor {
+                Some(accessor) => tenure_apply::what_token(cluster, accessor, scope).await,
+                None => tenure_apply::what(cluster, principal, scope).await,
             }
-        },
+        }
     }
 }
 
@@ -149,32 +174,26 @@ pub(super) fn exit_code(is_complete: bool, context: &mut Context<'_>) -> u8 {
     INCOMPLETE
 }
 
-fn table(review: &AccessReview, is_what: bool) -> String {
-    let row = |one: &Access| {
-        let [capabilities, policies, through, conditions] = [
-            &one.capabilities,
-            &one.policies,
-            &one.through,
-            &one.conditions,
-        ]
-        .map(|list| list.join(", "));
-        vec![
-            if one.aliases.is_empty() {
-                one.principal.clone()
-            } else {
-                format!("{} [{}]", one.principal, one.aliases.join(", "))
-            },
-            capabilities,
-            one.path.clone(),
-            one.rule.clone(),
-            policies,
-            through,
-            one.mfa.as_ref().map_or_else(|| "n/a".to_owned(), mfa_cell),
-            conditions,
-        ]
-    };
+fn row(one: &Access) -> Vec<String> {
+    vec![
+        if one.aliases.is_empty() {
+            one.principal.clone()
+        } else {
+            format!("{} [{}]", one.principal, one.aliases.join(", "))
+        },
+        one.capabilities.join(", "),
+        one.path.clone(),
+        one.rule.clone(),
+        one.policies.join(", "),
+        one.through.join(", "),
+        one.mfa.as_ref().map_or_else(|| "n/a".to_owned(), mfa_cell),
+        one.conditions.join(", "),
+    ]
+}
 
-    let header = [
+/// Formats rows. The columns about namespaces appear only if they have something to show.
+fn access_columns(access: &[&Access], has_namespaces: bool) -> String {
+    let mut header = vec![
         "Principal",
         "Capabilities",
         "Path",
@@ -184,17 +203,32 @@ fn table(review: &AccessReview, is_what: bool) -> String {
         "MFA",
         "Conditions",
     ];
+    let mut rows = Vec::from_iter(access.iter().copied().map(row));
 
+    if has_namespaces {
+        header.insert(0, "Namespace");
+        for (cells, one) in rows.iter_mut().zip(access) {
+            cells.insert(0, namespace_cell(&one.namespace));
+        }
+    }
+    if access.iter().any(|one| !one.reaches.is_empty()) {
+        header.push("Reaches");
+        for (cells, one) in rows.iter_mut().zip(access) {
+            cells.push(names(one.reaches.iter()));
+        }
+    }
+
+    columns(&header, &rows).trim_end().to_owned()
+}
+
+fn table(review: &AccessReview, is_what: bool) -> String {
+    let has_namespaces = review.namespaces != [""];
     let all = review.access.iter().chain(review.tokens.iter().flatten());
     let (folded, shown): (Vec<_>, Vec<_>) = all.partition(|one| is_what && one.is_default);
 
     let mut sections = Vec::new();
     if !shown.is_empty() {
-        sections.push(
-            columns(&header, &Vec::from_iter(shown.into_iter().map(row)))
-                .trim_end()
-                .to_owned(),
-        );
+        sections.push(access_columns(&shown, has_namespaces));
     }
     if !folded.is_empty() {
         sections.push(
@@ -208,7 +242,16 @@ fn table(review: &AccessReview, is_what: bool) -> String {
         } else {
             " for new logins"
         };
-        sections.push(format!("Found no access{scope}."));
+        let kind = if review.indirect.is_empty() {
+            ""
+        } else {
+            " direct"
+        };
+        sections.push(format!("Found no{kind} access{scope}."));
+    }
+    if !review.indirect.is_empty() {
+        let rows = access_columns(&Vec::from_iter(&review.indirect), has_namespaces);
+        sections.push(format!("Indirect access from ancestor namespaces:\n{rows}"));
     }
     sections.extend(
         review
@@ -227,7 +270,7 @@ fn table(review: &AccessReview, is_what: bool) -> String {
 
     format!(
         "{text}\n\nNot covered:\n  {}\n",
-        AccessReview::NOT_COVERED.join("\n  ")
+        review.not_covered.join("\n  ")
     )
 }
 
@@ -243,9 +286,10 @@ fn mfa_cell(mfa: &SecondFactor) -> String {
     }
 }
 
-fn document(review: &AccessReview) -> Value {
-    let entry = |one: &Access| {
-        json!({
+fn entries(access: &[Access], is_what: bool) -> Value {
+    let entries = access.iter().map(|one| {
+        let mut entry = json!({
+            "namespace": one.namespace,
             "principal": one.principal,
             "aliases": one.aliases,
             "capabilities": one.capabilities,
@@ -255,14 +299,24 @@ fn document(review: &AccessReview) -> Value {
             "through": one.through,
             "conditions": one.conditions,
             "mfa": one.mfa,
-        })
-    };
+        });
+        if is_what {
+            entry["reaches"] = json!(one.reaches);
+        }
+        entry
+    });
+    entries.collect()
+}
+
+fn document(review: &AccessReview, is_what: bool) -> Value {
     json!({
-        "access": Value::from_iter(review.access.iter().map(entry)),
-        "tokens": review.tokens.as_ref().map(|rows| Value::from_iter(rows.iter().map(entry))),
+        "namespaces": review.namespaces,
+        "access": entries(&review.access, is_what),
+        "tokens": review.tokens.as_ref().map(|rows| entries(rows, is_what)),
+        "indirect": entries(&review.indirect, is_what),
         "warnings": review.warnings,
         "complete": review.incomplete.is_empty(),
         "incomplete": review.incomplete,
-        "not_covered": AccessReview::NOT_COVERED,
+        "not_covered": review.not_covered,
     })
 }

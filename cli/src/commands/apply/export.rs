@@ -47,7 +47,13 @@ pub(crate) async fn export(args: ExportArgs, context: &mut Context<'_>) -> Resul
         context.console.error(&format!("Warning: {warning}"));
     }
 
-    let mut lines = vec![format!("Success! Wrote the configuration to {name}.")];
+    let source = match args.session.namespace(context.env)?.as_str() {
+        "" => String::new(),
+        path => format!(" of the namespace {path}"),
+    };
+    let mut lines = vec![format!(
+        "Success! Wrote the configuration{source} to {name}."
+    )];
     if !export.secret_files.is_empty() {
         let heading = "To create these objects elsewhere, put their secrets under -allow-file as:";
         lines.push(heading.to_owned());

@@ -19,18 +19,23 @@ const RETRY_WINDOW: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 pub(super) struct HttpCluster {
+    /// It has no namespace header, because a request can select its own.
     transport: ApiTransport,
+    namespace: String,
     scanned_tokens: Counter,
 }
 
 impl HttpCluster {
     pub fn new(connection: &ConnectionArgs, env: &Env) -> Result<Self, Failure> {
-        let addresses = connection.addresses(env)?;
+        let addresses = connection.addresses(env);
+        let namespace = connection.namespace(env)?;
+
         connection
             .tls(env)
             .http_transport("the client", &addresses)
             .map(|transport| Self {
                 transport,
+                namespace,
                 scanned_tokens: Counter::default(),
             })
     }
@@ -62,18 +67,22 @@ impl HttpCluster {
     }
 
     async fn send_with_retries(&self, request: Request) -> Result<Response, String> {
-        let is_read = matches!(request.method, Method::Get | Method::List);
+        let is_read = matches!(request.method, Method::Get | Method::List | Method::Scan);
         let delivery = if is_read {
             Delivery::Repeatable
         } else {
             Delivery::AtMostOnce
         };
         let target = request.target();
+        let namespace = request.namespace.as_ref().unwrap_or(&self.namespace);
 
         let started = Instant::now();
         loop {
             let attempt = self.transport.attempt().ok_or("no server address")?;
-            let result = attempt
+            let scoped = self.transport.in_namespace(namespace)?;
+            let result = scoped
+                .attempt()
+                .ok_or("no server address")?
                 .send(request.method.http_name(), &target, &request.body, delivery)
                 .await;
 
@@ -95,6 +104,10 @@ impl HttpCluster {
 impl Cluster for HttpCluster {
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, String>> {
         Box::pin(self.send_with_retries(request))
+    }
+
+    fn namespace(&self) -> &str {
+        &self.namespace
     }
 
     fn report_token_page(&self, tokens: u64, next_page_token: &str) {

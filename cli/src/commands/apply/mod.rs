@@ -10,7 +10,7 @@ mod usage_tables;
 use std::path::PathBuf;
 
 use clap::Args;
-use tenure_apply::{Config, Error, Options, SecretSources};
+use tenure_apply::{Cluster, Config, Error, Options, SecretSources};
 
 use self::session::{Session, SessionArgs};
 pub(crate) use self::{
@@ -38,7 +38,7 @@ struct FileArgs {
     #[arg(value_name = "PATH", required = true)]
     paths: Vec<PathBuf>,
 
-    /// Delete the objects that the files do not declare
+    /// Delete the objects that the files do not declare, except namespaces
     #[arg(long)]
     prune: bool,
 
@@ -122,6 +122,11 @@ fn failure(error: Error) -> Failure {
 pub(crate) async fn plan(args: PlanArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let (config, options) = args.files.load()?;
     if args.validate {
+        let namespace = args.session.namespace(context.env)?;
+        if !namespace.is_empty() {
+            config.check_for_namespace(&namespace).map_err(failure)?;
+        }
+
         for warning in config.validate().map_err(failure)? {
             context.console.error(&format!("Warning: {warning}"));
         }
@@ -165,7 +170,7 @@ pub(crate) async fn apply(args: ApplyArgs, context: &mut Context<'_>) -> Result<
         if args.plan_id.is_some_and(|id| id != plan.id()) {
             return Err(Failure::local(
                 "Error: the plan differs from the one that -plan-id names, because the files, the \
-                 flags or the cluster have changed; nothing was applied",
+                 flags, the namespace or the cluster have changed; nothing was applied",
             ));
         }
 
@@ -176,7 +181,14 @@ pub(crate) async fn apply(args: ApplyArgs, context: &mut Context<'_>) -> Result<
             .await
             .map_err(failure)?;
 
-        print(context, "Success! The cluster matches the files.")?;
+        let subject = match session.cluster.namespace() {
+            "" => "cluster".to_owned(),
+            path => format!("namespace {path}"),
+        };
+        print(
+            context,
+            &format!("Success! The {subject} matches the files."),
+        )?;
         Ok(code::OK)
     };
 

@@ -11,6 +11,7 @@ use crate::{
     commands::{common::Context, login},
     connection::ConnectionArgs,
     duration,
+    env::Env,
     failure::Failure,
     token_file,
 };
@@ -39,6 +40,13 @@ pub(super) struct SessionArgs {
 
     #[command(flatten)]
     connection: ConnectionArgs,
+}
+
+impl SessionArgs {
+    /// Returns the path of the selected namespace. Empty for the root.
+    pub fn namespace(&self, env: &Env) -> Result<String, Failure> {
+        self.connection.namespace(env)
+    }
 }
 
 pub(super) struct Session {

@@ -7,7 +7,9 @@ use std::{
 
 use clap::{ArgGroup, Args};
 use serde::Serialize;
-use tenure_apply::{AuditFiles, AuditTime, Coverage, Error, Grants, ResolvedSubject, Subject};
+use tenure_apply::{
+    AuditFiles, AuditTime, Coverage, Error, Grants, ResolvedSubject, Scope, Subject,
+};
 use tenure_core::types::UnixMillis;
 
 use super::{
@@ -47,11 +49,13 @@ struct RecordArgs {
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("query").args(["path", "entity", "token", "accessor"]).required(true).multiple(true)))]
 pub(crate) struct UsedArgs {
-    /// API path, kv secret, directory, or pattern with + and a final *. Includes everything under it
+    /// API path, kv secret, directory, or pattern with + and a final *. Includes everything under it.
+    /// It is relative to the selected namespace, and can start with a descendant
     #[arg(value_name = "PATH")]
     path: Option<String>,
 
-    /// Report on the entity with this name, ID or alias, and the tokens that it created
+    /// Report on the entity with this name, ID or alias, and the tokens that it created. A name or an
+    /// alias is looked up only in the selected namespace
     #[arg(long, value_name = "ENTITY", group = "subject")]
     entity: Option<String>,
 
@@ -80,6 +84,10 @@ pub(crate) struct UnusedArgs {
     /// List only the policies of this user, role, entity or group, named as for `tenure access what`
     #[arg(value_name = "PRINCIPAL")]
     principal: Option<String>,
+
+    /// Omit the policies of descendant namespaces
+    #[arg(long, conflicts_with = "principal")]
+    no_descendants: bool,
 
     #[command(flatten)]
     records: RecordArgs,
@@ -139,13 +147,23 @@ pub(super) async fn used(args: &UsedArgs, context: &mut Context<'_>) -> Result<u
         ));
     }
 
-    let subject = subject(args, context).await?;
+    let namespace = args.session.namespace(context.env)?;
+    let path = args
+        .path
+        .as_ref()
+        .map(|path| [&namespace, path.trim_start_matches('/')].concat());
+    let title = match &path {
+        Some(path) if !namespace.is_empty() => format!("Requests at or under {path}\n\n"),
+        _ => String::new(),
+    };
+
+    let subject = subject(args, &namespace, context).await?;
     let files = args.records.files();
-    let path = args.path.clone();
-    let usage = scan(move || tenure_apply::used(&files, path.as_deref(), subject)).await?;
+    let mut usage = scan(move || tenure_apply::used(&files, path.as_deref(), subject)).await?;
+    usage.check_namespace(&namespace);
 
     show(
-        usage_tables::used(&usage),
+        title + &usage_tables::used(&usage),
         &usage,
         &usage.coverage,
         &args.output,
@@ -157,14 +175,17 @@ pub(super) async fn unused(args: &UnusedArgs, context: &mut Context<'_>) -> Resu
     args.output.format(context.env)?;
 
     let session = Session::open(&args.session, context).await?;
-    let grants = Grants::read(&session.cluster);
+    let scope = Scope {
+        no_descendants: args.no_descendants,
+        ..Scope::default()
+    };
+    let grants = Grants::read(&session.cluster, args.principal.as_deref(), scope);
     let grants = session.cluster.with_progress(grants).await;
     session.close(context).await;
 
     let grants = grants.map_err(failure)?;
     let files = args.records.files();
-    let principal = args.principal.clone();
-    let report = scan(move || grants.unused(&files, principal.as_deref())).await?;
+    let report = scan(move || grants.unused(&files)).await?;
 
     show(
         usage_tables::unused(&report),
@@ -177,6 +198,7 @@ pub(super) async fn unused(args: &UnusedArgs, context: &mut Context<'_>) -> Resu
 
 async fn subject(
     args: &UsedArgs,
+    namespace: &str,
     context: &mut Context<'_>,
 ) -> Result<Option<ResolvedSubject>, Failure> {
     let secret;
@@ -195,7 +217,7 @@ async fn subject(
 
     if !subject.uses_cluster() {
         return subject
-            .resolve(Err("not connected"))
+            .resolve(Err("not connected"), namespace)
             .await
             .map(Some)
             .map_err(failure);
@@ -203,13 +225,15 @@ async fn subject(
 
     let resolved = match Session::open(&args.session, context).await {
         Ok(session) => {
-            let resolved = subject.resolve(Ok(&session.cluster)).await;
+            let resolved = subject.resolve(Ok(&session.cluster), namespace).await;
             session.close(context).await;
             resolved
         }
         Err(error) => {
             let reason = error.message().and_then(|message| message.lines().next());
-            subject.resolve(Err(reason.unwrap_or_default())).await
+            subject
+                .resolve(Err(reason.unwrap_or_default()), namespace)
+                .await
         }
     };
     resolved.map(Some).map_err(failure)

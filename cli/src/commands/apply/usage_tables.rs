@@ -1,10 +1,12 @@
 //! Formats the reports of `tenure access used` and `unused` as text.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use tenure_apply::{Coverage, CreatedToken, UnusedGrants, Usage, UsageRow};
 
 use crate::output::columns;
 
-/// The number of holders or addresses in one cell. JSON output has all of them.
+/// The number of holders, addresses or namespaces in one cell. JSON output has all of them.
 const NAMES_SHOWN_MAX: usize = 5;
 
 pub(super) fn used(usage: &Usage) -> String {
@@ -24,13 +26,18 @@ pub(super) fn used(usage: &Usage) -> String {
         "From",
         "Entity or token hash",
     ];
+    let reused = reused_namespace_paths(usage);
     for (title, rows) in [
         ("Read or issued", &usage.reads),
         ("Listed, without values", &usage.lists),
         ("Changed", &usage.changes),
         ("Denied or failed", &usage.failures),
     ] {
-        text += &section(title, &header, rows.iter().map(request_row));
+        text += &section(
+            title,
+            &header,
+            rows.iter().map(|row| request_row(row, &reused)),
+        );
     }
 
     text += &section(
@@ -52,23 +59,35 @@ pub(super) fn used(usage: &Usage) -> String {
         );
     }
 
+    for warning in &usage.warnings {
+        text += &format!("Warning: {warning}\n\n");
+    }
+
     text + &footer(&usage.coverage)
 }
 
 pub(super) fn unused(report: &UnusedGrants) -> String {
+    let header = [
+        "Namespace",
+        "Policy",
+        "Rule",
+        "Unused capabilities",
+        "Held by",
+    ];
+    let is_only_root = report.unused.iter().all(|grant| grant.namespace.is_empty());
+    let first_column = usize::from(is_only_root);
+
     let rows = report.unused.iter().map(|grant| {
-        vec![
+        let cells = [
+            namespace_cell(&grant.namespace),
             grant.policy.clone(),
             grant.rule.clone(),
             grant.capabilities.join(", "),
             names(grant.holders.iter()),
-        ]
+        ];
+        cells[first_column..].to_vec()
     });
-    let mut text = section(
-        "Unused grants",
-        &["Policy", "Rule", "Unused capabilities", "Held by"],
-        rows,
-    );
+    let mut text = section("Unused grants", &header[first_column..], rows);
 
     if report.unused.is_empty() {
         text += &empty_result("unused grants", &report.coverage);
@@ -91,17 +110,48 @@ fn empty_result(items: &str, coverage: &Coverage) -> String {
     }
 }
 
-fn request_row(row: &UsageRow) -> Vec<String> {
+pub(super) fn namespace_cell(path: &str) -> String {
+    if path.is_empty() { "root" } else { path }.to_owned()
+}
+
+/// Returns the paths that several namespaces in the report have had.
+fn reused_namespace_paths(usage: &Usage) -> BTreeSet<&str> {
+    let rows = [&usage.reads, &usage.lists, &usage.changes, &usage.failures];
+
+    let mut first_ids = BTreeMap::new();
+    let mut reused = BTreeSet::new();
+    for activity in rows.into_iter().flatten().map(|row| &row.activity) {
+        let id = &activity.namespace_id;
+        if !id.is_empty() && *first_ids.entry(&activity.namespace).or_insert(id) != id {
+            reused.insert(activity.namespace.as_str());
+        }
+    }
+
+    reused
+}
+
+fn request_row(row: &UsageRow, reused: &BTreeSet<&str>) -> Vec<String> {
     let activity = &row.activity;
 
+    let mut path = activity.path.clone();
+    if reused.contains(activity.namespace.as_str()) && !activity.namespace_id.is_empty() {
+        path += &format!(" (namespace {})", activity.namespace_id);
+    }
+
+    let mut caller = activity.caller.clone();
+    let is_only_root = activity.namespace.is_empty() && activity.caller_namespace.is_empty();
+    if !caller.is_empty() && !is_only_root {
+        caller += &format!(" in {}", namespace_cell(&activity.caller_namespace));
+    }
+
     vec![
-        activity.path.clone(),
+        path,
         activity.operation.clone(),
         activity.result.to_owned(),
         row.count.to_string(),
         row.first.to_string(),
         row.last.to_string(),
-        activity.caller.clone(),
+        caller,
         names(row.addresses.iter()),
         format!("{}{}", activity.entity_id, activity.token_hash),
     ]
@@ -125,7 +175,7 @@ fn token_row(token: &CreatedToken) -> Vec<String> {
     row
 }
 
-fn names<'a>(mut all: impl Iterator<Item = &'a String>) -> String {
+pub(super) fn names<'a>(mut all: impl Iterator<Item = &'a String>) -> String {
     let shown = Vec::from_iter(all.by_ref().take(NAMES_SHOWN_MAX).cloned()).join(", ");
 
     match all.count() {

@@ -31,6 +31,7 @@ pub(super) enum LoginSet {
 }
 
 /// A set of logins, as one world has it.
+#[derive(Clone)]
 pub(super) struct Logins {
     pub set: LoginSet,
     pub label: String,

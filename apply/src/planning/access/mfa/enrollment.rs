@@ -70,6 +70,7 @@ pub(super) fn losses(
 ) -> LabeledLines {
     let mut objects = engine.before.objects.values();
     if engine.snapshot.unknown_mfa.is_none()
+        && !engine.snapshot.inherits_mfa
         && !objects.any(|one| one.address.kind() == Kind::MfaMethod)
     {
         return Vec::new();
@@ -154,6 +155,13 @@ impl<'a> LossFinder<'a> {
 
         let mut found = Vec::new();
         for change in self.engine.changes {
+            if is_method_deletion(change)
+                && let Some(names) = self.engine.descendants.names()
+            {
+                let text = format!("may take a second factor from people in {names}");
+                found.push((change.address.to_string(), text));
+            }
+
             let reason = if !world.snapshot.access_gaps.is_empty() && can_take_factor(change) {
                 "not all enrollments could be read"
             } else if !is_reported && is_method_deletion(change) {

@@ -43,8 +43,9 @@ pub(super) fn changed(engine: &Engine<'_>) -> LabeledLines {
         (&before, &after, Effect::Gain, "no longer needs"),
         (&after, &before, Effect::Loss, "now needs"),
     ] {
-        for (label, enforcement) in lifted(from, to) {
-            lines.push((label, requirement_line(effect, verb, enforcement)));
+        for (logins, enforcement) in lifted(from, to) {
+            let line = requirement_line(effect, verb, enforcement);
+            lines.push(labeled(engine, &logins, line));
         }
     }
 
@@ -104,7 +105,7 @@ pub(super) fn excess<'c>(
         if is_new || !before.missing_from(&interim, &logins).is_empty() {
             for enforcement in after.missing_from(&interim, &logins) {
                 let line = requirement_line(Effect::Gain, "does not need", enforcement);
-                lines.push((logins.label.clone(), line));
+                lines.push(labeled(engine, &logins, line));
             }
         }
     }
@@ -112,9 +113,9 @@ pub(super) fn excess<'c>(
     lines
 }
 
-/// Returns the enforcements of `from` that have no equivalent in `to`, each with the label of the
-/// affected logins. A group or an auth method stands for everything in it.
-fn lifted<'w>(from: &Coverage<'w>, to: &Coverage<'_>) -> Vec<(String, Entry<'w>)> {
+/// Returns the enforcements of `from` that have no equivalent in `to`, each with the affected logins.
+/// A group or an auth method stands for everything in it.
+fn lifted<'w>(from: &Coverage<'w>, to: &Coverage<'_>) -> Vec<(Logins, Entry<'w>)> {
     let all = from.all_logins();
 
     let mut found: Vec<(&Logins, Entry<'w>)> = Vec::new();
@@ -135,8 +136,21 @@ fn lifted<'w>(from: &Coverage<'w>, to: &Coverage<'_>) -> Vec<(String, Entry<'w>)
                 *set != logins.set && affected.contains(&(set, &enforcement.address.name))
             })
         })
-        .map(|(logins, enforcement)| (logins.label.clone(), *enforcement))
+        .map(|(logins, enforcement)| (Logins::clone(logins), *enforcement))
         .collect()
+}
+
+fn labeled(engine: &Engine<'_>, logins: &Logins, mut line: Line) -> (String, Line) {
+    if matches!(logins.set, LoginSet::AuthType(_)) {
+        line.text.extend(inheritance_note(engine));
+    }
+
+    (logins.label.clone(), line)
+}
+
+/// Names the descendants, which inherit every enforcement on a type of auth method.
+fn inheritance_note(engine: &Engine<'_>) -> Option<String> {
+    Some(format!("; also in {}", engine.descendants.names()?))
 }
 
 fn requirement_line(effect: Effect, verb: &str, enforcement: Entry<'_>) -> Line {
@@ -178,6 +192,12 @@ fn method_lines(change: &Change, engine: &Engine<'_>) -> Vec<Line> {
         return Vec::new();
     }
 
+    let is_inherited = enforcements(&engine.after)
+        .any(|one| one.values.contains_key(mfa::AUTH_TYPES) && methods(one.values).contains(name));
+    let note = inheritance_note(engine)
+        .filter(|_| is_inherited)
+        .unwrap_or_default();
+
     let mut lines = Vec::new();
     for (direction, effect, adjective) in [
         (Ordering::Less, Effect::Gain, "weaker"),
@@ -185,7 +205,7 @@ fn method_lines(change: &Change, engine: &Engine<'_>) -> Vec<Line> {
     ] {
         let fields = changed_strength(change, direction).join(", ");
         if !fields.is_empty() {
-            let text = format!("is {adjective}, because of {fields}");
+            let text = format!("is {adjective}, because of {fields}{note}");
             lines.push(Line::new(effect, &text));
         }
     }

@@ -19,7 +19,8 @@ pub(super) fn send(server: &DevServer, request: &Request) -> Response {
     let mut stream = TcpStream::connect(server.address.trim_start_matches("http://")).unwrap();
     let (method, target, body) = (request.method.http_name(), request.target(), &*request.body);
     let headers = format!(
-        "X-Vault-Token: {ROOT_TOKEN}\r\nContent-Length: {}",
+        "X-Vault-Token: {ROOT_TOKEN}\r\nX-Vault-Namespace: {}\r\nContent-Length: {}",
+        request.namespace.as_deref().unwrap_or_default(),
         body.len()
     );
     let text = format!("{method} {target} HTTP/1.0\r\n{headers}\r\n\r\n{body}");

@@ -10,6 +10,7 @@ mod order;
 mod property;
 mod prune;
 mod review;
+mod review_namespaces;
 mod scale;
 mod secrets;
 mod usage;

@@ -2,6 +2,7 @@
 
 mod existing;
 mod links;
+mod namespaces;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +12,7 @@ use std::{
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
-use tenure_apply::{BoxFuture, Cluster, Config, Method, Options, Request, Response};
+use tenure_apply::{BoxFuture, Cluster, Config, Method, Options, Request, Response, Scope};
 use tenure_core::token::matches_glob;
 
 use super::faults::send;
@@ -115,6 +116,9 @@ type Truth = BTreeMap<Vec<String>, Allowed>;
 
 struct Site {
     server: DevServer,
+    namespace: &'static str,
+    /// The paths on which access is compared.
+    paths: Vec<String>,
     key: EcdsaKeyPair,
     /// The blocks that never change.
     fixed: Value,
@@ -123,8 +127,26 @@ struct Site {
 
 impl Cluster for Site {
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, String>> {
-        Box::pin(std::future::ready(Ok(send(&self.server, &request))))
+        Box::pin(std::future::ready(Ok(self.request(request))))
     }
+
+    fn namespace(&self) -> &str {
+        self.namespace
+    }
+}
+
+fn kv_paths() -> Vec<String> {
+    let mut paths = Vec::new();
+    let mut level = vec!["kv".to_owned()];
+    for _ in 0..3 {
+        level = level
+            .iter()
+            .flat_map(|parent| NAMES.map(|name| format!("{parent}/{name}")))
+            .collect();
+        paths.extend(level.clone());
+    }
+
+    paths
 }
 
 impl Site {
@@ -132,6 +154,8 @@ impl Site {
         let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         Self {
             server: DevServer::start_empty(),
+            namespace: "",
+            paths: kv_paths(),
             key: EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &pair.serialize_der())
                 .unwrap(),
             fixed: json!({
@@ -170,9 +194,16 @@ impl Site {
         plan.adds_no_access()
     }
 
+    fn request(&self, mut request: Request) -> Response {
+        request
+            .namespace
+            .get_or_insert_with(|| self.namespace.to_owned());
+        send(&self.server, &request)
+    }
+
     fn post(&self, path: &str, body: Value) -> Value {
         let request = Request::new(Method::Post, path, body.to_string());
-        serde_json::from_slice(&send(&self.server, &request).body).unwrap()
+        serde_json::from_slice(&self.request(request).body).unwrap()
     }
 
     fn jwt(&self, user: &str, groups: &[&str], unit: &str) -> String {
@@ -188,16 +219,7 @@ impl Site {
 
     /// Asks the server what a token can do.
     fn allowed(&self, token: &Value) -> Allowed {
-        let mut paths = Vec::new();
-        let mut level = vec!["kv".to_owned()];
-        for _ in 0..3 {
-            level = level
-                .iter()
-                .flat_map(|parent| NAMES.map(|name| format!("{parent}/{name}")))
-                .collect();
-            paths.extend(level.clone());
-        }
-
+        let paths = &self.paths;
         let found = self.post(
             "sys/capabilities",
             json!({ "token": token, "paths": paths }),
@@ -239,7 +261,9 @@ impl Site {
                 format!("u{n}"),
                 format!("entity \"e{n}\""),
             );
-            let id = super::faults::get(&self.server, &format!("{role}/role-id"))["data"].take();
+            let id = super::faults::get(&self.server, &format!("{}{role}/role-id", self.namespace))
+                ["data"]
+                .take();
             log_in("auth/approle/login", id, &[&role]);
             for policies in [json!(["p0"]), json!(["p1"])] {
                 let parts = ["auth/token/roles/t", &entity, &policies.to_string()];
@@ -294,7 +318,7 @@ impl Site {
         };
         let covers = |line: &str| {
             let (effect, pattern) = line.trim().split_once(" on ").unwrap_or_default();
-            let pattern = pattern.split(' ').next().unwrap();
+            let pattern = pattern.split([' ', ';']).next().unwrap();
             let glob = pattern
                 .replace("<identity.entity.metadata.team>", "*")
                 .replace("<identity.entity.aliases.accessor(jwt).metadata.unit>", "*")
@@ -302,7 +326,7 @@ impl Site {
             line.trim() == disabled
                 || (effect.starts_with(verb)
                     && effect.contains(capability)
-                    && matches_glob(&glob, path))
+                    && matches_glob(&glob.to_lowercase(), &path.to_lowercase()))
         };
         let mut blocks = output
             .split_once("Access changes:\n")
@@ -325,7 +349,9 @@ async fn no_difference_in_access_is_missing_from_the_plan() {
         blocks.extend(random.blocks().into_iter().filter(|_| random.below(6) == 0));
         let adds_nothing = site.apply(&blocks).await;
         let (path, after) = (["kv/a/ab", "kv/b"][round % 2], site.truth());
-        let review = tenure_apply::who(&site, path).await.unwrap();
+        let review = tenure_apply::who(&site, path, Scope::default())
+            .await
+            .unwrap();
         for (parts, new) in &after {
             let old = before.get(parts).unwrap_or(new);
             for access in old.symmetric_difference(new) {

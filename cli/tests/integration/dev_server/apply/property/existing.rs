@@ -155,7 +155,9 @@ async fn no_gain_of_an_old_token_or_a_chosen_value_is_missing() {
             .await
             .adds_no_access();
         let listed = site.apply(&files).await;
-        let review = tenure_apply::who(&site, "kv/a/").await.unwrap();
+        let review = tenure_apply::who(&site, "kv/a/", Scope::default())
+            .await
+            .unwrap();
 
         for ((parts, new), (_, old)) in access().iter().zip(&before) {
             let context = || {
