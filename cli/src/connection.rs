@@ -1,4 +1,5 @@
-//! Builds a client from the connection flags and the environment: addresses, TLS and the token.
+//! Builds a client from the connection flags and the environment: addresses, TLS, the namespace and
+//! the token.
 
 use std::{fs, io, path::Path, time::Duration};
 
@@ -8,7 +9,7 @@ use tenure_outbound::{api_transport::ApiTransport, https::HttpClient};
 use tenure_url::{HttpUrl, unix_socket_path};
 use zeroize::Zeroizing;
 
-use crate::{console::Console, duration, env::Env, failure::Failure, token_file};
+use crate::{console::Console, duration, env::Env, failure::Failure, namespace, token_file};
 
 /// The base URL of requests that go to a Unix socket.
 pub(crate) const UNIX_BASE_URL: &str = "http://localhost";
@@ -35,6 +36,11 @@ pub(crate) struct ConnectionArgs {
     /// VAULT_AGENT_ADDR
     #[arg(long, value_name = "URL")]
     pub(crate) agent_address: Option<String>,
+
+    /// Namespace to run the command in, such as shop/eu, or root. Environment: TENURE_NAMESPACE,
+    /// BAO_NAMESPACE or VAULT_NAMESPACE, in that order
+    #[arg(long, visible_alias = "ns", value_name = "PATH")]
+    pub(crate) namespace: Option<String>,
 
     /// PEM file of CA certificates to trust instead of the system's. Environment: TENURE_CACERT or
     /// VAULT_CACERT, or the PEM text itself in TENURE_CACERT_BYTES or VAULT_CACERT_BYTES
@@ -208,22 +214,24 @@ impl ConnectionArgs {
         }
     }
 
-    /// Returns the server addresses, separated by commas. Fails if the environment selects a
-    /// namespace on those servers.
-    pub(crate) fn addresses(&self, env: &Env) -> Result<String, Failure> {
-        env.require_root_namespace(&["TENURE_NAMESPACE", "BAO_NAMESPACE", "VAULT_NAMESPACE"])?;
+    /// Returns the selected namespace, such as `shop/eu/`, or an empty string for the root.
+    pub(crate) fn namespace(&self, env: &Env) -> Result<String, Failure> {
+        namespace::selected(self.namespace.as_deref(), env)
+    }
 
-        Ok(self
-            .address_from_flags()
+    /// Returns the server addresses, separated by commas.
+    pub(crate) fn addresses(&self, env: &Env) -> String {
+        self.address_from_flags()
             .or_else(|| env.setting("AGENT_ADDR"))
             .or_else(|| env.setting("ADDR"))
-            .unwrap_or_else(|| DEFAULT_ADDRESS.to_owned()))
+            .unwrap_or_else(|| DEFAULT_ADDRESS.to_owned())
     }
 
     fn build(&self, env: &Env, token: Option<Secret>) -> Result<Client, Failure> {
-        let addresses = self.addresses(env)?;
+        let addresses = self.addresses(env);
         let mut builder = Client::builder()
             .addresses(addresses.split(',').map(str::trim))
+            .namespace(self.namespace(env)?)
             .deadline(deadline(env)?)
             .retry_window(RETRY_WINDOW)
             .record_request_ids();
@@ -265,29 +273,6 @@ impl ConnectionArgs {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_namespace_in_the_environment_is_rejected() {
-        let addresses = |pairs| ConnectionArgs::default().addresses(&Env::from_pairs(pairs));
-
-        for pairs in [
-            &[("VAULT_NAMESPACE", "staging")][..],
-            &[("BAO_NAMESPACE", "root/a")],
-            &[("VAULT_NAMESPACE", "a"), ("TENURE_NAMESPACE", "")],
-            &[("TENURE_NAMESPACE", "a"), ("VAULT_NAMESPACE", "root")],
-        ] {
-            let failure = addresses(pairs).unwrap_err();
-            assert!(
-                failure
-                    .message()
-                    .unwrap()
-                    .contains(&format!("in {}", pairs[0].0))
-            );
-        }
-
-        assert!(addresses(&[("VAULT_NAMESPACE", "/root/")]).is_ok());
-        assert!(addresses(&[("VAULT_NAMESPACE", "a"), ("TENURE_NAMESPACE", "root")]).is_ok());
-    }
 
     #[tokio::test]
     async fn addresses_come_from_the_flag_then_the_environment_then_the_default() {

@@ -2,9 +2,9 @@
 
 use std::{path::PathBuf, rc::Rc};
 
-use tenure_core::types::namespace;
-
 use crate::failure::Failure;
+
+const DEFAULT_PREFIXES: &[&str] = &["TENURE_", "VAULT_"];
 
 /// Returns the value of a variable.
 type Lookup = dyn Fn(&str) -> Option<String>;
@@ -14,6 +14,7 @@ pub(crate) struct Env {
     lookup: Rc<Lookup>,
     /// The prefixes of settings, in order of precedence.
     prefixes: &'static [&'static str],
+    is_cluster_wide: bool,
 }
 
 impl Env {
@@ -25,14 +26,31 @@ impl Env {
     fn new(lookup: impl Fn(&str) -> Option<String> + 'static) -> Self {
         Self {
             lookup: Rc::new(lookup),
-            prefixes: &["TENURE_", "VAULT_"],
+            prefixes: DEFAULT_PREFIXES,
+            is_cluster_wide: false,
         }
     }
 
     /// Returns this environment with other prefixes for [`Self::setting`].
     pub(crate) fn with_prefixes(&self, prefixes: &'static [&'static str]) -> Self {
         let lookup = Rc::clone(&self.lookup);
-        Self { lookup, prefixes }
+        Self {
+            lookup,
+            prefixes,
+            ..*self
+        }
+    }
+
+    /// Returns this environment for a command that runs in the root, whichever namespace is selected.
+    pub(crate) fn cluster_wide(self) -> Self {
+        Self {
+            is_cluster_wide: true,
+            ..self
+        }
+    }
+
+    pub(crate) fn is_cluster_wide(&self) -> bool {
+        self.is_cluster_wide
     }
 
     #[cfg(test)]
@@ -64,17 +82,19 @@ impl Env {
         })
     }
 
-    /// Fails if the first of these variables that is set names a namespace other than the root.
-    pub(crate) fn require_root_namespace(&self, variables: &[&str]) -> Result<(), Failure> {
-        let first = variables
-            .iter()
-            .find_map(|name| Some((name, self.get(name)?)));
-        let Some((name, value)) = first else {
-            return Ok(());
+    /// Returns the name and value of the variable that selects a namespace. OpenBao's is read too,
+    /// because a command that overlooked it would act on the root.
+    pub(crate) fn namespace_variable(&self) -> Option<(String, String)> {
+        let prefixes: &[&str] = if self.prefixes == DEFAULT_PREFIXES {
+            &["TENURE_", "BAO_", "VAULT_"]
+        } else {
+            self.prefixes
         };
 
-        namespace::check_variable(&value)
-            .map_err(|problem| Failure::local(format!("Error in {name}: {problem}")))
+        prefixes.iter().find_map(|prefix| {
+            let name = format!("{prefix}NAMESPACE");
+            self.get(&name).map(|value| (name, value))
+        })
     }
 
     /// Returns the path of a file in the home directory.

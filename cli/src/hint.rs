@@ -69,6 +69,9 @@ pub(crate) fn for_error(error: &Error) -> Option<&'static str> {
             "Run `tenure token capabilities -explain PATH` to see which policy rules apply to \
              your token.",
         ),
+        _ if error.message().contains("send the request in") => {
+            Some("Select that namespace with -namespace, and leave it out of the argument.")
+        }
         _ if error.reason() == Some("KEYRING_MISMATCH") => Some(
             "To restore it anyway, add -force. Make sure that you have the key shares and a \
              token from the time the snapshot was saved.",
@@ -80,7 +83,7 @@ pub(crate) fn for_error(error: &Error) -> Option<&'static str> {
         (_, Code::Unauthenticated) => Some(
             "Check your token. It is read from TENURE_TOKEN, VAULT_TOKEN, ~/.tenure-token or \
              ~/.vault-token, in that order. A token_helper in ~/.vault replaces both files. If \
-             the token belongs to a namespace, start each path with it, as in shop/kv/app.",
+             the token belongs to a namespace, select it with -namespace or TENURE_NAMESPACE.",
         ),
         _ => None,
     }

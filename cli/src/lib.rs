@@ -19,6 +19,7 @@ mod files;
 pub mod fuzz;
 mod help;
 mod hint;
+mod namespace;
 mod non_interactive;
 mod output;
 mod platform;
@@ -44,6 +45,7 @@ use crate::{
     console::Console,
     env::Env,
     failure::{Failure, code},
+    namespace::CommandScope,
 };
 
 /// A secrets server with leased tokens and credentials
@@ -89,7 +91,10 @@ Environment (the TENURE_ form takes precedence; an empty variable counts as unse
   TENURE_FORMAT, VAULT_FORMAT                    Same as -format
   TENURE_WRAP_TTL, VAULT_WRAP_TTL                Same as -wrap-ttl
   TENURE_MFA, VAULT_MFA                          Same as -mfa
-  TENURE_NAMESPACE, VAULT_NAMESPACE              Must be root, if set. BAO_NAMESPACE counts too
+  TENURE_NAMESPACE, VAULT_NAMESPACE              Same as -namespace. BAO_NAMESPACE is read too
+
+The namespace variables do not apply to `status`, `version-history` and `operator`, which concern a
+node or the cluster. `audit`, `quota` and snapshot restores fail unless the root is selected.
 
 If neither token variable is set, the token is read from ~/.tenure-token, which `tenure login`
 writes, and then from ~/.vault-token. A token_helper in ~/.vault, or in the file that
@@ -119,12 +124,17 @@ pub fn main<I: IntoIterator<Item = OsString>>(argv: I) -> u8 {
         console.error(warning);
     }
 
-    let env = Env::process();
+    let scope = CommandScope::from_matches(&matches);
+    let env = match scope.enter(Env::process(), &mut console) {
+        Ok(env) => env,
+        Err(failure) => return report(&failure, &mut console),
+    };
+
     let result = match DryRun::from_matches(&root, &matches) {
         Some(dry_run) => dry_run.run(cli.command, &env, &mut console),
         None => commands::run(cli.command, definition_without_examples, &env, &mut console),
     };
-    match result {
+    match result.map_err(|failure| scope.explain(failure, &env)) {
         Ok(code) => code,
         Err(failure) => report(&explain_skip_verify(failure, &env), &mut console),
     }
@@ -210,5 +220,6 @@ pub fn definition() -> clap::Command {
 /// Like [`definition`], for documents that format the examples themselves.
 fn definition_without_examples() -> clap::Command {
     let root = help::map_leaves(Cli::command(), "tenure", &non_interactive::add_flag);
+    let root = help::map_leaves(root, "tenure", &namespace::hide_unused_flag);
     help::map_leaves(root, "tenure", &dry_run::add_flags)
 }

@@ -45,7 +45,8 @@ fn page() -> String {
     page += "\n## Conventions\n";
     page += &notes(&root);
     page += "\n## Shared flags\n\nCommands that call a server accept the connection flags, from \
-             `-address` to `-tls-server-name`. Each command lists the other shared flags that it \
+             `-address` to `-tls-server-name`. Only those that [run in a \
+             namespace](../clients/cli.md#namespaces) use `-namespace`. Each command lists the other shared flags that it \
              accepts.\n";
     page += &argument_table(&shared);
     for (name, command) in help::all_commands(&root).iter().skip(1) {

@@ -183,9 +183,13 @@ fn flags_are_rewritten_and_other_arguments_are_not() {
         ("write a -- -f=false -ns=a", "write a -- -f=false -ns=a"),
         (
             "ssh -role a -ns root host -ns=a",
-            "ssh --role=a -- host -ns=a",
+            "ssh --role=a --namespace=root -- host -ns=a",
         ),
-        ("read -tls-skip-verify=false -namespace= a", "read a"),
+        (
+            "read -tls-skip-verify=false -namespace= a",
+            "read --namespace= a",
+        ),
+        ("server -ns root", "server"),
         (
             "token revoke -wrap-ttl 1m -disable-redirects a",
             "token revoke a",
@@ -210,7 +214,7 @@ fn errors_name_the_flag_and_not_its_value() {
             "token revoke -wrap-ttl -output-policy a",
             "-wrap-ttl requires a value",
         ),
-        ("read -ns canary a", "-ns is not supported"),
+        ("server -ns canary", "-ns is not supported"),
         ("read a --header=k=canary", "-header is not supported"),
         (
             "lease grant a -tls-skip-verify",

@@ -47,9 +47,7 @@ impl FlagRule {
             _ if value.is_empty() => Ok(None),
             Redundant => Ok(None),
             Ignored => Ok(Some(format!("WARNING! -{flag} is ignored: {reason}"))),
-            RejectedUnlessRoot if namespace::check_variable(&value.to_string_lossy()).is_ok() => {
-                Ok(None)
-            }
+            RejectedUnlessRoot if namespace::is_root(&value.to_string_lossy()) => Ok(None),
             Rejected | RejectedUnlessRoot => Err(Failure::local(format!(
                 "Error: -{flag} is not supported: {reason}"
             ))),
@@ -95,8 +93,17 @@ pub(super) const COMMANDS: &[(&[&str], &str)] = &[
         "read the log from the server's standard error",
     ),
     (
-        &["namespace"],
-        "use `tenure write -f sys/namespaces/NAME`, and `read`, `list`, `patch` or `delete` under `sys/namespaces`",
+        &["namespace lock", "namespace unlock"],
+        "a namespace cannot be locked",
+    ),
+    (
+        &[
+            "namespace delete-sealed",
+            "namespace seal",
+            "namespace seal-status",
+            "namespace unseal",
+        ],
+        "all namespaces share the cluster's seal",
     ),
     (
         &["operator diagnose", "operator validate-config"],
@@ -171,6 +178,12 @@ pub(super) const FLAGS: &[FlagRule] = &[
         flags: &["snapshot-id="],
         treatment: Rejected,
         reason: "restore the snapshot to another cluster, and read it there",
+    },
+    FlagRule {
+        commands: &["namespace create"],
+        flags: &["key-shares=", "key-threshold=", "pgp-keys=", "seal="],
+        treatment: Rejected,
+        reason: "all namespaces share the cluster's seal",
     },
     FlagRule {
         commands: &["operator generate-root"],
@@ -290,6 +303,12 @@ pub(super) const FLAGS: &[FlagRule] = &[
         reason: "Tenure has no recovery mode; after a loss of quorum, use `tenure operator raft recover`",
     },
     FlagRule {
+        commands: &["policy fmt"],
+        flags: &["namespace=", "ns="],
+        treatment: Redundant,
+        reason: "the command contacts no server",
+    },
+    FlagRule {
         commands: &["operator raft snapshot inspect", "policy fmt", "server"],
         flags: &["non-interactive"],
         treatment: Redundant,
@@ -317,7 +336,7 @@ pub(super) const FLAGS: &[FlagRule] = &[
         commands: &[],
         flags: &["namespace=", "ns="],
         treatment: RejectedUnlessRoot,
-        reason: "start the path with the namespace, as in `tenure read shop/kv/app`",
+        reason: "the command does not run in a namespace",
     },
     FlagRule {
         commands: &[],

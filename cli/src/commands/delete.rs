@@ -2,11 +2,8 @@
 
 use clap::Args;
 
-use super::{
-    common::{CommonArgs, Context},
-    write::may_be_under,
-};
-use crate::failure::Failure;
+use super::common::{CommonArgs, Context};
+use crate::{failure::Failure, namespace};
 
 /// Flags of `tenure delete`.
 #[derive(Args, Clone, Debug)]
@@ -28,9 +25,11 @@ pub(crate) async fn run(args: DeleteArgs, context: &mut Context<'_>) -> Result<u
         .map_err(|error| Failure::call("deleting", &error))?;
 
     // The server's own warnings report a missing namespace, or a deletion that is waiting.
-    if deleted.warnings.is_empty() && may_be_under(path, "sys/namespaces/") {
+    let (_, local) = namespace::split_built_in(path);
+    if deleted.warnings.is_empty() && local.starts_with("sys/namespaces/") {
+        let flag = namespace::flag(client.namespace());
         deleted.warnings.push(format!(
-            "a namespace's deletion continues in the background; it is complete when `tenure read \
+            "a namespace's deletion continues in the background; it is complete when `tenure read{flag} \
              {path}` finds nothing"
         ));
     }

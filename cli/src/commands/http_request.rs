@@ -13,6 +13,7 @@ use super::{
     },
     kv, lease,
     mounts::{self, Kind},
+    namespace::NamespaceCommand,
     operator,
     policy::{self, PolicyCommand},
     token,
@@ -45,6 +46,7 @@ pub(super) async fn translate(
         }
         Command::Status(_) => HttpRequest::read("sys/seal-status"),
         Command::Audit(command) => translate_audit(command)?,
+        Command::Namespace(command) => translate_namespace(&command)?,
         Command::Policy(command) => translate_policy(command).await?,
         Command::Auth(AuthCommand::Mounts(command)) => {
             mounts::http_request::translate(Kind::Auth, command)?
@@ -75,6 +77,33 @@ fn translate_audit(command: AuditCommand) -> Result<HttpRequest, Failure> {
             format!("sys/audit-hash/{}", args.path.trim_matches('/')),
             json!({ "input": args.input }),
         ),
+    })
+}
+
+fn translate_namespace(command: &NamespaceCommand) -> Result<HttpRequest, Failure> {
+    const PATH: &str = "sys/namespaces";
+
+    Ok(match command {
+        NamespaceCommand::Create(args) => HttpRequest::write(
+            format!("{PATH}/{}", args.target.name()),
+            json!({ "custom_metadata": args.metadata()? }),
+        ),
+        NamespaceCommand::List(_) => HttpRequest::new(Operation::List, PATH),
+        NamespaceCommand::Scan(_) => HttpRequest::new(Operation::Scan, PATH),
+        NamespaceCommand::Lookup(args) => HttpRequest::read(format!("{PATH}/{}", args.name())),
+        NamespaceCommand::Patch(args) => {
+            let request = args.request()?;
+            let mut metadata = json!(request.custom_metadata);
+            for key in request.remove_keys {
+                metadata[key] = json!(null);
+            }
+
+            HttpRequest::new(Operation::Patch, format!("{PATH}/{}", request.name))
+                .with_body(json!({ "custom_metadata": metadata }).to_string())
+        }
+        NamespaceCommand::Delete(args) => {
+            HttpRequest::new(Operation::Delete, format!("{PATH}/{}", args.name()))
+        }
     })
 }
 

@@ -8,6 +8,7 @@ use tenure_edge::config::parse_bool;
 
 use super::common::{CommonArgs, Context};
 use crate::{
+    env::Env,
     failure::{Failure, code},
     output::{detailed_keys_report, keys_report, print_warnings},
     progress::{Progress, Unit},
@@ -48,17 +49,18 @@ pub(crate) async fn run(
     args: ListArgs,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let detailed = match args.detailed {
-        Some(detailed) => detailed,
-        None => context
-            .env
-            .parsed("DETAILED", parse_bool)?
-            .unwrap_or_default(),
-    };
-
+    let detailed = is_detailed(args.detailed, context.env)?;
     let client = context.client(&args.common)?;
     let path = args.path.trim_matches('/');
     show(depth, detailed, &client, path, &args.common, context).await
+}
+
+/// Returns the value of `-detailed`, or else that of its variable.
+pub(super) fn is_detailed(flag: Option<bool>, env: &Env) -> Result<bool, Failure> {
+    match flag {
+        Some(detailed) => Ok(detailed),
+        None => Ok(env.parsed("DETAILED", parse_bool)?.unwrap_or_default()),
+    }
 }
 
 /// Lists `path` and prints the keys.

@@ -20,6 +20,7 @@ mod man;
 mod mfa;
 mod migrate;
 mod mounts;
+mod namespace;
 mod operator;
 mod patch;
 mod path_help;
@@ -119,6 +120,9 @@ pub(crate) enum Command {
     /// Write, read, list, delete and format policies
     #[command(subcommand, arg_required_else_help = true)]
     Policy(policy::PolicyCommand),
+    /// Create, list, update and delete namespaces
+    #[command(subcommand, arg_required_else_help = true)]
+    Namespace(namespace::NamespaceCommand),
     /// List, enable and disable audit devices, and hash values to search audit logs
     #[command(subcommand, arg_required_else_help = true)]
     Audit(audit::AuditCommand),
@@ -198,6 +202,7 @@ fn dispatch(
         Command::Print(command) => print::run(&command, context),
         Command::Lease(command) => interruptible(lease::run(command, context)),
         Command::Policy(command) => interruptible(policy::run(command, context)),
+        Command::Namespace(command) => interruptible(namespace::run(command, context)),
         Command::Audit(command) => interruptible(audit::run(command, context)),
         Command::Quota(command) => interruptible(quota::run(command, context)),
         Command::Read(args) => interruptible(read::run(args, context)),

@@ -33,14 +33,16 @@ pub(crate) async fn run(args: PatchArgs, context: &mut Context<'_>) -> Result<u8
     let data = data_input::object(&data_input::fields(&args.data).await?)?;
     let client = context.client(&args.common)?;
     let path = args.path.trim_start_matches('/');
-    let patched = client
-        .patch(PatchRequest {
+    let patched = write::with_request_id(path, async |request_id| {
+        let request = PatchRequest {
             path: path.to_owned(),
-            data: data.into_bytes(),
-            request_id: write::request_id_for(path),
-        })
-        .await
-        .map_err(|error| Failure::call("patching", &error))?;
+            data: data.as_bytes().to_vec(),
+            request_id,
+        };
+        client.patch(request).await
+    })
+    .await
+    .map_err(|error| Failure::call("patching", &error))?;
 
     let response = WriteResponse {
         data: patched.data,

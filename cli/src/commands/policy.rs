@@ -12,6 +12,7 @@ use crate::{
     console::input,
     failure::{Failure, code},
     files::{self, Target},
+    namespace,
     output::{names_report, policy_report},
 };
 
@@ -156,6 +157,20 @@ async fn delete(args: NameArgs, context: &mut Context<'_>) -> Result<u8, Failure
         .delete_policy(&args.name)
         .await
         .map_err(|error| Failure::call("deleting policy", &error))?;
+
+    // A policy's name can contain a slash, so it never selects a namespace.
+    if let Some((first, _)) = args.name.split_once('/')
+        && namespace::visible_children(&client)
+            .await
+            .contains(&format!("{first}/"))
+    {
+        let flag = namespace::flag(&format!("{}{first}", client.namespace()));
+        context.console.error(&format!(
+            "WARNING! No policy of the namespace {first}/ was deleted. To delete one, pass{flag} \
+             and only the policy's name."
+        ));
+    }
+
     let message = format!("Success! Deleted policy: {}\n", args.name);
     context.console.print(&message)?;
     Ok(code::OK)

@@ -74,6 +74,9 @@ pub(crate) struct RateLimitArgs {
     block_interval: Option<Duration>,
 
     #[command(flatten)]
+    inheritance: InheritanceArgs,
+
+    #[command(flatten)]
     common: CommonArgs,
 }
 
@@ -92,7 +95,19 @@ pub(crate) struct LeaseCountArgs {
     max_leases: u64,
 
     #[command(flatten)]
+    inheritance: InheritanceArgs,
+
+    #[command(flatten)]
     common: CommonArgs,
+}
+
+/// The `-inheritable` flag of the `write` commands.
+#[derive(Args, Clone, Debug)]
+struct InheritanceArgs {
+    /// Also cover the descendants of the namespace in -path. Default: unchanged if the path is, and
+    /// otherwise true only without -path
+    #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    inheritable: Option<bool>,
 }
 
 /// Flags of the `read` and `delete` commands.
@@ -147,7 +162,7 @@ async fn rate_limit(command: RateLimitCommand, context: &mut Context<'_>) -> Res
             let limit = proto::RateLimit {
                 name: args.name.clone(),
                 path: args.path,
-                inheritable: None,
+                inheritable: args.inheritance.inheritable,
                 rate: args.rate,
                 interval: args.interval.map(to_proto_duration),
                 block_interval: args.block_interval.map(to_proto_duration),
@@ -204,7 +219,13 @@ async fn lease_count(command: LeaseCountCommand, context: &mut Context<'_>) -> R
     let (common, single, quotas) = match command {
         LeaseCountCommand::Write(args) => {
             let client = context.client(&args.common)?;
-            let written = client.write_lease_count(&args.name, &args.path, args.max_leases);
+            let written = client.write_lease_count_quota(proto::LeaseCountQuota {
+                name: args.name.clone(),
+                path: args.path,
+                max_leases: args.max_leases,
+                inheritable: args.inheritance.inheritable,
+                ..proto::LeaseCountQuota::default()
+            });
             let counting = written.await.map_err(failed("writing the quota"))?;
 
             let mut message = format!("Success! Set the lease-count quota: {}\n", args.name);

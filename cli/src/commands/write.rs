@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use tenure_client::{
-    Secret,
+    Code, Error, Secret,
     proto::{Auth, ReadResponse, WrapInfo, WriteRequest, WriteResponse},
 };
 
@@ -16,6 +16,7 @@ use crate::{
     data_input,
     env::Env,
     failure::{Failure, code},
+    namespace::{descendant, split_built_in},
     output::{OutputArgs, auth_report, data_report, granted_report, leased_report, wrapped_report},
 };
 
@@ -54,7 +55,8 @@ impl WriteArgs {
 
     /// Returns the MFA methods and codes to send. Only a path under `auth/` can be a login.
     pub(super) fn mfa_codes(&self, env: &Env) -> Result<Vec<(String, Secret)>, Failure> {
-        if may_be_under(&self.path, "auth/") {
+        let (_, local) = split_built_in(self.path.trim_start_matches('/'));
+        if local.starts_with("auth/") {
             self.mfa.codes(env)
         } else {
             Ok(Vec::new())
@@ -62,26 +64,35 @@ impl WriteArgs {
     }
 }
 
-/// Returns whether `path` starts with `prefix`, possibly after namespaces. Only the server can tell
-/// those from a mount.
-pub(super) fn may_be_under(path: &str, prefix: &str) -> bool {
-    format!("/{path}").contains(&format!("/{prefix}"))
+/// Calls `send` with a new request ID, or with none for a built-in path, which accepts one only
+/// through its own gRPC service.
+pub(super) async fn with_request_id<T>(
+    path: &str,
+    send: impl AsyncFn(String) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let (prefix, local) = split_built_in(path);
+    let may_be_built_in = local.starts_with("sys/") || local.starts_with("auth/token/");
+    if may_be_built_in && prefix.is_empty() {
+        return send(String::new()).await;
+    }
+
+    // `shop/sys/a` may be a secret in the mount `shop`, which needs the ID to survive a failover.
+    // If `shop` is a namespace, the server rejects the ID before it runs the request.
+    match send(new_request_id()).await {
+        Err(error) if may_be_built_in && rejects_request_id(&error) => send(String::new()).await,
+        result => result,
+    }
 }
 
-/// Returns a new request ID, or none for a built-in path, which accepts one only through its own gRPC
-/// service.
-pub(super) fn request_id_for(path: &str) -> String {
-    if may_be_under(path, "sys/") || may_be_under(path, "auth/token/") {
-        String::new()
-    } else {
-        new_request_id()
-    }
+fn rejects_request_id(error: &Error) -> bool {
+    error.code() == Code::InvalidArgument && error.message().contains("request_id: not supported")
 }
 
 /// Returns the wrapping TTL for `path` if the user sets none. `sys/wrapping/wrap` requires one,
 /// and Vault's CLI defaults to five minutes.
 pub(super) fn default_wrap_ttl(path: &str) -> Option<Duration> {
-    (path.trim_matches('/') == "sys/wrapping/wrap").then_some(Duration::from_secs(300))
+    let (_, local) = split_built_in(path.trim_matches('/'));
+    (local == "sys/wrapping/wrap").then_some(Duration::from_secs(300))
 }
 
 pub(crate) async fn run(mut args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
@@ -91,21 +102,27 @@ pub(crate) async fn run(mut args: WriteArgs, context: &mut Context<'_>) -> Resul
     }
 
     let client = context.client(&args.common)?;
-    let client = mfa::with_codes(client, &args.mfa_codes(context.env)?)?;
+    let mut client = mfa::with_codes(client, &args.mfa_codes(context.env)?)?;
 
     let path = args.path.trim_start_matches('/');
-    let written = client
-        .write(WriteRequest {
+    let written = with_request_id(path, async |request_id| {
+        let request = WriteRequest {
             path: path.to_owned(),
-            data: data.into_bytes(),
-            request_id: request_id_for(path),
-        })
-        .await
-        .map_err(|error| Failure::call("writing", &error));
+            data: data.as_bytes().to_vec(),
+            request_id,
+        };
+        client.write(request).await
+    })
+    .await
+    .map_err(|error| Failure::call("writing", &error));
 
     let written = match written {
         Ok(written) => written,
         Err(failure) => {
+            // A second factor is valid only in the namespace of its login.
+            let (prefix, _) = split_built_in(path);
+            client = descendant(&client, prefix).unwrap_or(client);
+
             let output = Some(&args.common.output);
             WriteResponse {
                 auth: Some(args.mfa.complete(failure, &client, output, context).await?),

@@ -42,6 +42,12 @@ fn quota_report(header: Option<&[&str]>, rows: Vec<Vec<Field>>) -> Report<Value>
     }
 }
 
+/// Returns whether a quota covers descendant namespaces. A response may omit the default.
+fn inheritable_field(stored: Option<bool>, path: &str) -> Field {
+    let value = stored.unwrap_or(path.is_empty());
+    ("inheritable", json!(value), value.to_string())
+}
+
 /// Builds the output of `quota rate-limit list`, or of `read` if `single` is set.
 pub(crate) fn rate_limits_report(limits: &[proto::RateLimit], single: bool) -> Report<Value> {
     let seconds = |at: &Option<tenure_client::proto::Duration>| at.as_ref().map(|at| at.seconds);
@@ -62,10 +68,18 @@ pub(crate) fn rate_limits_report(limits: &[proto::RateLimit], single: bool) -> R
                 json!(block),
                 block.map_or_else(|| "n/a".to_owned(), duration::format_seconds),
             ),
+            inheritable_field(limit.inheritable, &limit.path),
         ]
     });
 
-    let header = ["Name", "Path", "Rate", "Interval", "Block interval"];
+    let header = [
+        "Name",
+        "Path",
+        "Rate",
+        "Interval",
+        "Block interval",
+        "Inheritable",
+    ];
     quota_report((!single).then_some(&header), rows.collect())
 }
 
@@ -89,10 +103,18 @@ pub(crate) fn lease_quotas_report(
                 json!(quota.counting),
                 quota.counting.to_string(),
             ),
+            inheritable_field(quota.inheritable, &quota.path),
         ]
     });
 
-    let header = ["Name", "Path", "Max leases", "Count", "Counting"];
+    let header = [
+        "Name",
+        "Path",
+        "Max leases",
+        "Count",
+        "Counting",
+        "Inheritable",
+    ];
     quota_report((!single).then_some(&header), rows.collect())
 }
 

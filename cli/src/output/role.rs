@@ -117,7 +117,7 @@ pub(crate) fn tokens_report(tokens: &[proto::TokenSummary]) -> Report<Vec<Value>
         .collect();
 
     Report {
-        table: columns(&headers, &rows),
+        table: token_table(&headers, rows, tokens.iter()),
         document: tokens.iter().map(token_json).collect(),
         fields: Map::new(),
         warnings: Vec::new(),
@@ -142,16 +142,39 @@ pub(crate) fn tree_report(tokens: &[(usize, proto::TokenSummary)]) -> Report<Vec
 
     let headers = ["Token", "Accessor", "Policies", "TTL", "Created"];
     Report {
-        table: columns(&headers, &rows.collect::<Vec<_>>()),
+        table: token_table(
+            &headers,
+            rows.collect(),
+            tokens.iter().map(|(_, token)| token),
+        ),
         document: tokens.iter().map(|(_, token)| token_json(token)).collect(),
         fields: Map::new(),
         warnings: Vec::new(),
     }
 }
 
+/// Renders one row for each token. Adds their namespaces unless all belong to the root.
+fn token_table<'a>(
+    headers: &[&str],
+    mut rows: Vec<Vec<String>>,
+    tokens: impl Iterator<Item = &'a proto::TokenSummary>,
+) -> String {
+    let namespaces = Vec::from_iter(tokens.map(|token| token.namespace_path.as_str()));
+    let mut headers = headers.to_vec();
+
+    if namespaces.iter().any(|path| !path.is_empty()) {
+        headers.push("Namespace");
+        for (row, path) in rows.iter_mut().zip(namespaces) {
+            row.push(if path.is_empty() { "root" } else { path }.to_owned());
+        }
+    }
+
+    columns(&headers, &rows)
+}
+
 fn token_json(token: &proto::TokenSummary) -> Value {
     let format_time = |at: &Option<proto::Timestamp>| at.as_ref().map(time);
-    json!({
+    let mut document = json!({
         "accessor": token.accessor,
         "creation_time": format_time(&token.creation_time),
         "display_name": token.display_name,
@@ -168,7 +191,12 @@ fn token_json(token: &proto::TokenSummary) -> Value {
         "role": token.role,
         "ttl": seconds(&token.ttl),
         "type": type_name(token.r#type),
-    })
+    });
+
+    if !token.namespace_path.is_empty() {
+        document["namespace_path"] = json!(token.namespace_path);
+    }
+    document
 }
 
 fn seconds(duration: &Option<tenure_client::proto::Duration>) -> i64 {

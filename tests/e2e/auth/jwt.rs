@@ -69,6 +69,8 @@ struct ProviderState {
 
 /// A provider whose authorization code is the login's nonce. It accepts a code repeatedly.
 struct FakeProvider {
+    /// The namespace of the auth method, with a trailing slash unless it is the root.
+    namespace: &'static str,
     stub: HttpsStub,
     state: Arc<Mutex<ProviderState>>,
 }
@@ -76,6 +78,14 @@ struct FakeProvider {
 impl FakeProvider {
     /// Starts the provider, and configures `auth/oidc` with the roles `ci` and `people`.
     async fn start(cluster: &ServerCluster, scenario: &Scenario) -> TestResult<Self> {
+        Self::start_in("", cluster, scenario).await
+    }
+
+    async fn start_in(
+        namespace: &'static str,
+        cluster: &ServerCluster,
+        scenario: &Scenario,
+    ) -> TestResult<Self> {
         let state = Arc::new(Mutex::new(ProviderState {
             key: IssuerKey::generate("1")?,
             key_requests: 0,
@@ -106,12 +116,12 @@ impl FakeProvider {
             ("200 OK", response)
         };
         let stub = HttpsStub::start(&cluster.ca, &scenario.dir().join("issuer"), handler).await?;
-        let provider = Self { stub, state };
+        let provider = Self { namespace, stub, state };
         let ci = json!({"role_type": "jwt", "user_claim": "sub", "bound_audiences": "tenure"});
         let people = json!({"user_claim": "sub", "allowed_redirect_uris": REDIRECT_URI});
-        write(cluster, "sys/auth/oidc", json!({"type": "oidc"})).await?;
-        write(cluster, "auth/oidc/role/ci", ci).await?;
-        write(cluster, "auth/oidc/role/people", people).await?;
+        write(cluster, &format!("{namespace}sys/auth/oidc"), json!({"type": "oidc"})).await?;
+        write(cluster, &format!("{namespace}auth/oidc/role/ci"), ci).await?;
+        write(cluster, &format!("{namespace}auth/oidc/role/people"), people).await?;
         provider.configure(cluster).await?;
         Ok(provider)
     }
@@ -125,7 +135,7 @@ impl FakeProvider {
             "oidc_response_mode": "form_post",
             "default_role": "people",
         });
-        write(cluster, "auth/oidc/config", config).await
+        write(cluster, &format!("{}auth/oidc/config", self.namespace), config).await
     }
 
     fn state(&self) -> MutexGuard<'_, ProviderState> {
@@ -303,13 +313,24 @@ fn oidc_login_works_across_nodes_and_only_once() {
 
 #[test]
 fn cli_receives_the_response_on_a_local_port() {
-    run(async |scenario| {
+    log_in_with_the_cli("");
+}
+
+#[test]
+fn cli_logs_in_to_a_namespace() {
+    log_in_with_the_cli("shop/");
+}
+
+fn log_in_with_the_cli(namespace: &'static str) {
+    run(async move |scenario| {
         let cluster = single_node(scenario).await?;
-        let _provider = FakeProvider::start(&cluster, scenario).await?;
         let mut shell = Shell::new(&cluster, 0, scenario.dir())?;
+        shell.run_ok(&["namespace", "create", "shop"])?;
+        let _provider = FakeProvider::start_in(namespace, &cluster, scenario).await?;
+
         shell.token.clear();
         let mut login = shell.command(&["login", "-method=oidc", "skip_browser=true", "port=0"])?;
-        login.args(["listenaddress=127.0.0.1", "callbackhost=127.0.0.1"]);
+        login.args(["listenaddress=127.0.0.1", "callbackhost=127.0.0.1", "-namespace", namespace]);
         let login = login.stdout(Stdio::null()).stderr(Stdio::piped());
         let mut login = login.spawn()?;
         let stderr = BufReader::new(login.stderr.take().ok_or("no standard error")?);

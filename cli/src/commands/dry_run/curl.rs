@@ -49,6 +49,10 @@ pub(super) fn render(
     }
 
     command.push_str(" -H \"X-Vault-Request: true\" -H \"X-Vault-Token: $(tenure print token)\"");
+    if !request.namespace.is_empty() {
+        // A valid namespace has no character that the shell expands.
+        command.push_str(&format!(" -H \"X-Vault-Namespace: {}\"", request.namespace));
+    }
     if let Some(ttl) = wrap_ttl {
         command.push_str(&format!(" -H \"X-Vault-Wrap-TTL: {}s\"", ttl.as_secs()));
     }

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The commands that have an HTTP translation, as a prefix and the words that may follow it.
-const SUPPORTED: [(&str, &str); 11] = [
+const SUPPORTED: [(&str, &str); 12] = [
     ("tenure", "read write patch list scan delete status"),
     ("tenure audit", "list enable disable hash"),
     ("tenure auth", "enable disable list tune move"),
@@ -37,6 +37,7 @@ const SUPPORTED: [(&str, &str); 11] = [
     ),
     ("tenure kv metadata", "get put patch delete"),
     ("tenure lease", "lookup payload renew revoke"),
+    ("tenure namespace", "create list scan lookup patch delete"),
     ("tenure operator", "seal step-down key-status"),
     ("tenure operator raft", "list-peers"),
     ("tenure policy", "write read list delete"),
@@ -108,24 +109,43 @@ impl<'a> DryRun<'a> {
         if !is_supported(&self.name) {
             return Err(unsupported(&format!("`{}`", self.name)));
         }
+
+        let connection: ConnectionArgs = self.parse()?;
+        let namespace = connection.namespace(env)?;
+        if self.flag == POLICY_FLAG && !namespace.is_empty() {
+            console.error(&format!(
+                "This policy is for the namespace {namespace}. In a policy of the root, start the \
+                 path with {namespace}."
+            ));
+        }
+
         let mut context = Context::new(env, console);
         interruptible(async {
-            let request = http_request::translate(command, &mut context).await?;
+            let mut request = http_request::translate(command, &mut context).await?;
+            request.namespace = namespace;
+
             let text = match self.flag {
                 POLICY_FLAG => policy::render(&request)?,
-                _ => self.curl_command(&request, env)?,
+                _ => self.curl_command(&request, &connection, env)?,
             };
             context.console.line(&text)?;
             Ok(code::OK)
         })
     }
 
-    fn curl_command(&self, request: &HttpRequest, env: &Env) -> Result<String, Failure> {
-        let invalid = |error: clap::Error| Failure::local(error.to_string());
-        let connection = ConnectionArgs::from_arg_matches(self.matches).map_err(invalid)?;
+    fn parse<T: FromArgMatches>(&self) -> Result<T, Failure> {
+        T::from_arg_matches(self.matches).map_err(|error| Failure::local(error.to_string()))
+    }
+
+    fn curl_command(
+        &self,
+        request: &HttpRequest,
+        connection: &ConnectionArgs,
+        env: &Env,
+    ) -> Result<String, Failure> {
         let mut wrap_ttl = None;
         if self.accepts_wrap_ttl {
-            let common = CommonArgs::from_arg_matches(self.matches).map_err(invalid)?;
+            let common: CommonArgs = self.parse()?;
             wrap_ttl = common
                 .wrap_ttl(env)?
                 .or(write::default_wrap_ttl(&request.path));

@@ -4,10 +4,28 @@ use serde_json::Value;
 use tenure_core::policy::{authorized_path, is_sudo_path};
 
 use super::request::{HttpRequest, Operation};
-use crate::failure::Failure;
+use crate::{failure::Failure, namespace::split_built_in};
 
 /// Returns the policy in HCL. Fails if the path would grant access to other paths too.
 pub(super) fn render(request: &HttpRequest) -> Result<String, Failure> {
+    let literal = rule("", request)?;
+
+    // Only the server knows whether the prefix is a mount, so the other rule is only suggested.
+    let (prefix, local) = split_built_in(&request.path);
+    let local = HttpRequest::new(request.operation, local).with_sudo(request.requires_sudo);
+    let in_namespace = rule(prefix, &local)?;
+    if in_namespace == literal {
+        return Ok(literal);
+    }
+
+    let comment = in_namespace.replace('\n', "\n# ");
+    Ok(format!(
+        "{literal}\n# If {prefix} is a namespace, use this rule instead:\n# {comment}"
+    ))
+}
+
+/// Returns the rule for a request in the descendant namespace `prefix`, which may be empty.
+fn rule(prefix: &str, request: &HttpRequest) -> Result<String, Failure> {
     let path = authorized_path(&request.path);
     if path.contains('*') || path.contains("{{") || path.split('/').any(|segment| segment == "+") {
         return Err(Failure::local(format!(
@@ -37,7 +55,7 @@ pub(super) fn render(request: &HttpRequest) -> Result<String, Failure> {
     };
 
     // A JSON string is also a valid HCL string.
-    let path = Value::from(path);
+    let path = Value::from(format!("{prefix}{path}"));
     Ok(format!(
         "{note}path {path} {{\n  capabilities = [{capabilities}{sudo}]\n}}"
     ))
@@ -62,6 +80,14 @@ mod tests {
             assert!(render(&HttpRequest::read(path)).is_err(), "{path}");
         }
         assert!(render(&HttpRequest::read("secret/a+b")).is_ok());
+    }
+
+    #[test]
+    fn the_rule_for_a_namespace_in_the_path_is_only_suggested() {
+        let policy = render(&HttpRequest::read("shop/sys/policy/app")).unwrap();
+
+        assert!(policy.starts_with(r#"path "shop/sys/policy/app""#));
+        assert!(policy.contains(r##"# path "shop/sys/policies/acl/app""##));
     }
 
     #[test]

@@ -17,6 +17,8 @@ pub(crate) enum Operation {
 /// An HTTP request. It has no `Debug`, because the body may contain secrets.
 pub(crate) struct HttpRequest {
     pub(super) operation: Operation,
+    /// The namespace for the header, or empty for the root.
+    pub(super) namespace: String,
     /// The path after `/v1/`, not percent-encoded.
     pub(super) path: String,
     pub(super) query: Vec<(String, String)>,
@@ -32,6 +34,7 @@ impl HttpRequest {
     pub(crate) fn new(operation: Operation, path: impl Into<String>) -> Self {
         Self {
             operation,
+            namespace: String::new(),
             path: path.into(),
             query: Vec::new(),
             body: None,

@@ -57,7 +57,7 @@ pub(crate) enum KvCommand {
 /// Flags of `tenure kv enable-versioning`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct MountArgs {
-    /// Mount path of the engine
+    /// Mount path of the engine, in the namespace that -namespace selects
     #[arg(value_name = "PATH")]
     path: String,
 

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 use tenure_client::{
-    Client, Error,
+    Client, Code, Error,
     proto::{KvEvent, KvOperation, KvServiceWatchRequest},
 };
 
@@ -14,6 +14,7 @@ use super::super::{
 use crate::{
     connection::ConnectionArgs,
     failure::Failure,
+    namespace::descendant,
     output::{ExactJson, LineArgs, show_line, time},
 };
 
@@ -83,14 +84,25 @@ pub(super) async fn run(args: WatchArgs, context: &mut Context<'_>) -> Result<u8
         start_revision: args.since,
         omit_data: !args.values,
     };
-    let mut watch = client.with_deadline(OPEN_TIMEOUT).kv_watch(request);
+    let mut watch = client.with_deadline(OPEN_TIMEOUT).kv_watch(request.clone());
+    let mut is_first_attempt = true;
 
     let mut reconnect = Reconnect::default();
     loop {
         let message = reconnect.message(watch.next().await, context.console).await;
+        if is_first_attempt
+            && message.as_ref().is_err_and(may_be_in_descendant)
+            && let Some((client, request)) = in_descendant(&client, request.clone()).await
+        {
+            watch = client.with_deadline(OPEN_TIMEOUT).kv_watch(request);
+            is_first_attempt = false;
+            continue;
+        }
+
         let Some(message) = message.map_err(|error| watch_failure(&error))? else {
             continue;
         };
+        is_first_attempt = false;
 
         let marker = message.state_complete.then(|| Line {
             revision: message.revision,
@@ -126,6 +138,41 @@ async fn locate(args: &WatchArgs, client: &Client) -> Result<(String, String), F
     };
     let name = path.strip_prefix(mount).unwrap_or(path);
     Ok((mount.to_owned(), trim_slashes(name).to_owned()))
+}
+
+/// Returns whether a namespace in the path can cause this error. It depends on the token's namespace.
+fn may_be_in_descendant(error: &Error) -> bool {
+    matches!(
+        error.code(),
+        Code::InvalidArgument | Code::Unauthenticated | Code::PermissionDenied
+    )
+}
+
+/// Moves the namespaces at the start of a request's path to the client, if there are any. The
+/// server rejects a stream whose path starts with a namespace.
+async fn in_descendant(
+    client: &Client,
+    mut request: KvServiceWatchRequest,
+) -> Option<(Client, KvServiceWatchRequest)> {
+    let field = if request.mount.is_empty() {
+        &mut request.path
+    } else {
+        &mut request.mount
+    };
+    let path = field.clone();
+
+    // Mounts and namespaces can both have several segments, so try the deepest namespace first.
+    for (index, _) in path.rmatch_indices('/') {
+        let (prefix, local) = path.split_at(index + 1);
+        if let Some(client) = descendant(client, prefix)
+            && client.get_mount(local).await.is_ok()
+        {
+            local.clone_into(field);
+            return Some((client, request));
+        }
+    }
+
+    None
 }
 
 /// Converts the error that stopped a watch, adding recovery steps if changes were missed.

@@ -71,7 +71,7 @@ pub(crate) async fn run(args: WatchArgs, context: &mut Context<'_>) -> Result<u8
         let message = reconnect
             .message(watch.next().await, context.console)
             .await
-            .map_err(|error| watch_failure(&error))?;
+            .map_err(|error| watch_failure(&error, client.namespace()))?;
         for event in message.iter().flat_map(|message| &message.events) {
             print_event(event, format, context)?;
         }
@@ -79,18 +79,20 @@ pub(crate) async fn run(args: WatchArgs, context: &mut Context<'_>) -> Result<u8
 }
 
 /// Converts the error that stopped a watch, adding recovery steps if events were compacted.
-fn watch_failure(error: &Error) -> Failure {
+fn watch_failure(error: &Error, namespace: &str) -> Failure {
     let failure = Failure::call("watching leases", error);
     if !error.is_compacted() {
         return failure;
     }
+
+    let flag = crate::namespace::flag(namespace);
     let oldest = error.metadata().get("oldest_revision");
     let since = oldest.map_or(String::new(), |oldest| {
-        format!("\n`tenure lease watch -since={oldest}` prints the remaining events.")
+        format!("\n`tenure lease watch{flag} -since={oldest}` prints the remaining events.")
     });
     failure.with_note(&format!(
         "Some of the requested events have been deleted. Events are retained for at most an \
-         hour.\nStart a new watch without -since, then run `tenure lease list` to get the \
+         hour.\nStart a new watch without -since, then run `tenure lease list{flag}` to get the \
          current leases.{since}"
     ))
 }

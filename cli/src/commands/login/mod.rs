@@ -91,6 +91,15 @@ pub(crate) async fn run(args: LoginArgs, context: &mut Context<'_>) -> Result<u8
     }
     let report = auth_report(auth, request_id);
     output.show(&report, context.env, context.console)?;
+
+    let namespace = args.common.connection.namespace(context.env)?;
+    if stores_token && args.common.connection.namespace.is_some() && !namespace.is_empty() {
+        context.console.error(&format!(
+            "\nThe namespace is not stored. Pass -namespace to later commands, or set \
+             TENURE_NAMESPACE={namespace}"
+        ));
+    }
+
     Ok(code::OK)
 }
 

@@ -11,6 +11,7 @@ use super::entity::{self, Entity};
 use crate::{
     commands::common::{CommonArgs, Context},
     failure::{Failure, code},
+    namespace,
     output::enrollment_report,
 };
 
@@ -46,7 +47,7 @@ pub(super) async fn run(args: EnrollArgs, context: &mut Context<'_>) -> Result<u
     let (response, entity) = enroll(&client, &args).await?;
     let data: Value = serde_json::from_slice(&response.data).unwrap_or_default();
     if !data["url"].is_string() {
-        return Err(already_enrolled(entity.as_ref()));
+        return Err(already_enrolled(entity.as_ref(), &client));
     }
 
     // A method whose `qr_size` is 0 returns no barcode.
@@ -125,14 +126,15 @@ fn failure(error: &Error) -> Failure {
     Failure::call("enrolling", error)
 }
 
-fn already_enrolled(entity: Option<&Entity>) -> Failure {
+fn already_enrolled(entity: Option<&Entity>, client: &Client) -> Failure {
     let owner = entity.map_or_else(|| "the entity".to_owned(), ToString::to_string);
     let id = entity.map_or("ID", |entity| &entity.id);
+    let flag = namespace::flag(client.namespace());
 
     Failure::rejected(format!(
         "Error: {owner} is already enrolled in this MFA method, and the secret is unchanged.\n\n\
          To replace the secret, an administrator must first destroy it:\n\n    \
-         tenure write identity/mfa/method/totp/admin-destroy method_id=METHOD entity_id={id}"
+         tenure write{flag} identity/mfa/method/totp/admin-destroy method_id=METHOD entity_id={id}"
     ))
 }
 

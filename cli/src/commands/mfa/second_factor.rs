@@ -10,14 +10,11 @@ use crate::{
     commands::common::Context,
     env::Env,
     failure::Failure,
+    namespace,
     output::{OutputArgs, requirement_report},
 };
 
-const HOW_TO_ENROLL: &str = "Ask an administrator to run `tenure mfa enroll -entity=ID METHOD`.";
 const HOW_TO_REPEAT: &str = "Run the command on a terminal, or set TENURE_MFA=METHOD:CODE.";
-const HOW_TO_FINISH: &str = r#"No token was issued. Log in again with -mfa=METHOD:CODE, or finish this login within five minutes:
-
-    echo '{"mfa_request_id": "ID", "mfa_payload": {"METHOD": ["CODE"]}}' | tenure write sys/mfa/validate -"#;
 
 /// The MFA flags of the commands that log in.
 #[derive(Args, Clone, Debug, Default)]
@@ -65,11 +62,14 @@ impl MfaArgs {
             return Err(failure);
         };
 
+        let flag = namespace::flag(client.namespace());
         if prompt::enrolled_methods(requirement)
             .iter()
             .any(Vec::is_empty)
         {
-            return Err(failure.with_note(HOW_TO_ENROLL));
+            return Err(failure.with_note(&format!(
+                "Ask an administrator to run `tenure mfa enroll{flag} -entity=ID METHOD`."
+            )));
         }
         if io::stdin().is_terminal() && !self.non_interactive {
             return prompt::validate(requirement, client, context.console).await;
@@ -85,8 +85,17 @@ impl MfaArgs {
         {
             context.console.error(message);
         }
-        Err(failure.with_note(HOW_TO_FINISH))
+        Err(failure.with_note(&how_to_finish(&flag)))
     }
+}
+
+fn how_to_finish(namespace_flag: &str) -> String {
+    let body = r#"{"mfa_request_id": "ID", "mfa_payload": {"METHOD": ["CODE"]}}"#;
+
+    format!(
+        "No token was issued. Log in again with -mfa=METHOD:CODE, or finish this login within five \
+         minutes:\n\n    echo '{body}' | tenure write{namespace_flag} sys/mfa/validate -"
+    )
 }
 
 /// Returns a copy of `client` that sends these codes.

@@ -12,6 +12,7 @@ use super::super::common::{CommonArgs, Context};
 use crate::{
     duration,
     failure::{Failure, code},
+    namespace::visible_children,
     output::tokens_report,
     progress::{Progress, Unit},
 };
@@ -107,7 +108,12 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
     tokens.truncate(args.limit.get());
     if tokens.is_empty() {
         // As in Vault, an empty list prints a message and exits with 2.
-        return Err(Failure::not_found("No tokens found"));
+        let failure = Failure::not_found("No tokens found");
+        if visible_children(&client).await.is_empty() {
+            return Err(failure);
+        }
+
+        return Err(failure.with_note("The child namespaces were not searched; use -namespace."));
     }
 
     let output = &args.common.output;

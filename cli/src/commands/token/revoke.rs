@@ -87,7 +87,7 @@ impl RevokeArgs {
             return Err(Failure::local(
                 "Error: -mode=path takes a path under auth/, such as auth/approle; nothing was \
                  revoked. To revoke a token, omit -mode. For other paths, use `tenure lease revoke \
-                 -prefix`",
+                 -prefix`. Select a namespace with -namespace, not in the path",
             ));
         }
         Ok(Some(path))

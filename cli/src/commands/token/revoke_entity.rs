@@ -9,6 +9,7 @@ use tenure_client::{
 
 use crate::{
     failure::Failure,
+    namespace,
     output::{Report, tokens_report},
     progress::{Progress, Unit},
 };
@@ -69,10 +70,10 @@ pub(super) async fn run(
         document["tokens"] = json!(tokens_report(&result.tokens).document);
     }
 
-    Report::flat(describe(&result, dry_run), document)
+    Report::flat(describe(&result, dry_run, client), document)
 }
 
-fn describe(result: &RevokeEntityResponse, dry_run: bool) -> String {
+fn describe(result: &RevokeEntityResponse, dry_run: bool, client: &Client) -> String {
     let mut ids = result.entity_ids.clone();
     ids.retain(|id| !result.earlier_entity_ids.contains(id));
     let ids = ids.join(", ");
@@ -111,7 +112,8 @@ fn describe(result: &RevokeEntityResponse, dry_run: bool) -> String {
     if !result.orphans.is_empty() {
         sections.push(format!(
             "These orphan tokens were created by the entity, and stay valid. Services may depend \
-             on them. To end one, run `tenure token revoke -accessor`.\n{}",
+             on them. To end one, run `tenure token revoke{} -accessor`.\n{}",
+            namespace::flag(client.namespace()),
             tokens_report(&result.orphans).table
         ));
     }

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use crate::dev_server::{DevServer, ROOT_TOKEN};
 
 /// Together with [`GRANT`], creates the files that [`COMMANDS`] refer to.
-const SETUP: &str = "
+pub(super) const SETUP: &str = "
     for name in a b c; do tenure token create -policy=default -field=token > $name.token; done
     tenure token lookup -field=accessor @b.token > accessor
     tenure policy read default > default.hcl";
-const GRANT: &str = "tenure lease grant -ttl=1h -field=lease_id db/prod > lease";
+pub(super) const GRANT: &str = "tenure lease grant -ttl=1h -field=lease_id db/prod > lease";
 
 /// A sequence that uses every supported command. The last one seals the server.
-const COMMANDS: &str = r#"status
+pub(super) const COMMANDS: &str = r#"status
 secrets enable -path=kv -description=d -max-lease-ttl=1h -seal-wrap kv
 write kv/a "k=it's \"\$x\""
 read kv/a
@@ -51,6 +51,12 @@ policy read app
 read sys/policy/app
 policy list
 policy delete app
+namespace create -custom-metadata=a=b team
+namespace patch -custom-metadata=c=d -remove-custom-metadata=a team
+namespace lookup team
+namespace list
+namespace scan
+namespace delete team
 audit enable file file_path=$PWD/audit.log
 audit list
 audit hash file value

@@ -161,6 +161,28 @@ class MfaTest(unittest.TestCase):
             self.assertEqual(status, 0, screen)
             self.assert_new_token(succeed("tenure unwrap -field=token -", screen.split()[-1]))
 
+    def test_a_login_is_completed_in_its_namespace(self) -> None:
+        admin("tenure namespace create shop")
+        admin("tenure auth enable -ns=shop userpass")
+        method = admin("tenure write -field=method_id shop/identity/mfa/method/totp issuer=Shop period=1h method_name=phone")
+
+        by_flag = "tenure login -no-store -ns=shop -method=userpass username=ann password=right"
+        by_path = "tenure write shop/auth/userpass/login/bob password=right"
+        for user, command in [("ann", by_flag), ("bob", by_path)]:
+            admin(f"tenure write shop/auth/userpass/users/{user} password=right")
+            entity = json.loads(succeed(f"{command} -format=json"))["auth"]["entity_id"]
+            url = admin(f"tenure mfa enroll -ns=shop -entity={user} -field=url phone")
+            enforcement = f"shop/identity/mfa/login-enforcement/{user}"
+            admin(f"tenure write {enforcement} mfa_method_ids={method} identity_entity_ids={entity}")
+            self.assertIn("tenure write -namespace=shop sys/mfa/validate", run(command).stderr)
+
+            status, screen = on_terminal(f"{command} -wrap-ttl=5m -field=wrapping_token", (PHONE, code(url)))
+            self.assertEqual(status, 0, screen)
+
+            prompted = succeed("tenure unwrap -field=token -", screen.split()[-1])
+            for token in (prompted, succeed(f"{command} -field=token -mfa=phone:{code(url, 1)}")):
+                self.assertEqual(succeed("tenure token lookup -field=namespace_path", TENURE_TOKEN=token), "shop/")
+
     def test_enrollment_prints_the_secret_once(self) -> None:
         self.assertEqual(run("tenure mfa enroll -entity= phone").returncode, 1)
         self.assertEqual(run("tenure mfa enroll phone", TENURE_FORMAT="xml").returncode, 1)

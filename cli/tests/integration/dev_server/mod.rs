@@ -9,6 +9,7 @@ mod input;
 mod mfa;
 mod migrate;
 mod migrate_only;
+mod namespaces;
 mod run;
 mod scripting;
 mod sessions;

@@ -274,34 +274,6 @@ fn a_secret_is_imported_from_and_exported_to_a_dotenv_file() {
 }
 
 #[test]
-fn no_command_ignores_a_namespace() {
-    let server = DevServer::start();
-    server.run("VAULT_NAMESPACE=root/ tenure kv put secret/a k=root");
-
-    for command in [
-        "kv put secret/a k=staging",
-        "write -output-curl-string secret/a k=staging",
-        "export out",
-        "login -no-store token=x",
-        "run -env=K=secret/a#k -- true",
-    ] {
-        let output = server.shell(&format!("VAULT_NAMESPACE=staging tenure {command}"));
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert!(
-            !output.status.success() && error.contains("VAULT_NAMESPACE"),
-            "{command}: {error}"
-        );
-    }
-
-    server.assert_fails(
-        "TENURE_NAMESPACE=staging tenure migrate",
-        1,
-        "TENURE_NAMESPACE",
-    );
-    assert_eq!(server.run("tenure kv get -field=k secret/a"), "root");
-}
-
-#[test]
 fn generic_commands_manage_a_nested_namespace() {
     let server = DevServer::start();
     server.run("tenure write -f sys/namespaces/shop");
@@ -314,21 +286,6 @@ fn generic_commands_manage_a_nested_namespace() {
 
     let deleted = server.run("tenure delete shop/sys/namespaces/eu 2>&1");
     assert!(deleted.contains("background"), "{deleted}");
-}
-
-#[test]
-fn run_rejects_the_token_of_a_namespace() {
-    let server = DevServer::start();
-    server.run("tenure write -f sys/namespaces/shop");
-    let token = server.run("tenure write -field=token shop/auth/token/create policies=default");
-
-    let output = server.shell(&format!(
-        "TENURE_TOKEN={token} tenure run -env=K=shop/kv/a#k -- true"
-    ));
-
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success());
-    assert!(error.contains("belongs to the namespace shop/"), "{error}");
 }
 
 #[test]
