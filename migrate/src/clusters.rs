@@ -1,14 +1,17 @@
 //! Identifies both clusters, and checks that the right one receives the writes.
 
 use serde_json::Value;
-use tenure_core::cluster_version::{ClusterVersion, RAISE_COMMAND};
+use tenure_core::{
+    cluster_version::{ClusterVersion, RAISE_COMMAND},
+    types::namespace::is_root,
+};
 use tenure_outbound::api_transport::{ApiTransport, REQUEST_TIMEOUT, SealStatus};
 use zeroize::Zeroizing;
 
 use crate::{
     error::{Error, SetupError},
-    http::Http,
-    namespaces::ancestor_paths,
+    http::{Http, check_path},
+    namespaces::{describe, digest},
     source::Source,
     target::Target,
 };
@@ -24,51 +27,121 @@ pub struct Clusters {
     pub(crate) state_key: Zeroizing<String>,
 }
 
+/// The namespaces that the user has selected. The default on both sides is the root.
+pub struct Namespaces {
+    /// The namespace to copy, as the user wrote it.
+    pub source: Option<String>,
+    /// The namespace that receives it: a valid path that is empty or ends in a slash.
+    pub target: Option<String>,
+}
+
 impl Clusters {
-    /// Contacts both clusters. `namespace` is the one that `source` selects.
+    /// Contacts both clusters. The transports must select no namespace.
     ///
     /// # Errors
     /// A cluster is unavailable, or the target cannot receive a copy of the source.
     pub async fn connect(
         source: ApiTransport,
-        namespace: &str,
         target: ApiTransport,
+        namespaces: &Namespaces,
     ) -> Result<Self, SetupError> {
+        let from = namespaces.source_path()?;
+        let to = namespaces.target.as_deref().unwrap_or_default();
+
         let source_status = seal_status("the source", &source).await?;
         let target_status = seal_status("Tenure", &target).await?;
-        let pair = pair_name(&source_status, namespace, &target_status)?;
+        let mut pair = pair_name(&source_status, from.trim_end_matches('/'), &target_status)?;
+        if !to.is_empty() {
+            pair = format!("{pair}-{}", digest(&[to]));
+        }
 
-        let mut target = Target::read_only(target);
-        let state_key = state_key(&target).await.map_err(|error| {
-            SetupError::Rejected(format!("Error reading Tenure's mounts: {}", error.problem))
-        })?;
-        let version = check_cluster_version(&target).await?;
-        target.supports_mfa = version >= u64::from(ClusterVersion::V7.get());
+        let source = Source::new(Http::new("The source", source), &source_status)
+            .in_namespace(&from)
+            .map_err(|error| SetupError::Local(format!("Error: {}", error.problem)))?;
 
+        // A recovery must not move secrets to other readers because one setting was forgotten.
+        if source.is_snapshot
+            && from != to
+            && (namespaces.source.is_none() || namespaces.target.is_none())
+        {
+            return Err(SetupError::Local(format!(
+                "Error: this would copy from the snapshot's {} to Tenure's {}; set both \
+                 -source-namespace and -namespace",
+                describe(&from),
+                describe(to)
+            )));
+        }
+
+        let (target, state_key) = match to {
+            "" => open_root(Target::read_only(target)).await?,
+            path => open_namespace(&Target::read_only(target), path).await?,
+        };
         Ok(Self {
             pair,
-            source: source_with_ancestors(source, namespace, &source_status)?,
+            source,
             target,
             state_key,
         })
     }
 }
 
-fn source_with_ancestors(
-    transport: ApiTransport,
-    namespace: &str,
-    status: &SealStatus,
-) -> Result<Source, SetupError> {
-    let mut ancestors = Vec::new();
-    for path in ancestor_paths(namespace) {
-        let transport = transport.in_namespace(path).map_err(SetupError::Local)?;
-        let ancestor = Source::new(Http::new("The source", transport), status);
-        ancestors.push((path.to_owned(), ancestor));
-    }
+impl Namespaces {
+    /// Returns the source's path. Its names need not be valid in Tenure.
+    fn source_path(&self) -> Result<String, SetupError> {
+        let path = self.source.as_deref().unwrap_or_default();
+        if is_root(path) {
+            return Ok(String::new());
+        }
 
-    let mut source = Source::new(Http::new("The source", transport), status);
-    source.ancestors = ancestors;
-    Ok(source)
+        let path = path.trim().trim_matches('/');
+        match check_path(path) {
+            Ok(()) => Ok(format!("{path}/")),
+            Err(_) => Err(SetupError::Local(
+                "Error: the source namespace has an empty, `.` or `..` segment".to_owned(),
+            )),
+        }
+    }
+}
+
+/// Returns the client for Tenure's root, and the key of the state file.
+async fn open_root(mut target: Target) -> Result<(Target, Zeroizing<String>), SetupError> {
+    let key = target.uuid().await.map_err(|error| {
+        SetupError::Rejected(format!("Error reading Tenure's mounts: {}", error.problem))
+    })?;
+
+    let version = check_cluster_version(&target).await?;
+    target.supports_mfa = version >= u64::from(ClusterVersion::V7.get());
+    target.supports_namespaces = version >= u64::from(ClusterVersion::V8.get());
+    Ok((target, key))
+}
+
+/// Like [`open_root`], for a namespace. Its existence proves the cluster version, which its own
+/// tokens cannot read.
+async fn open_namespace(
+    root: &Target,
+    path: &str,
+) -> Result<(Target, Zeroizing<String>), SetupError> {
+    let mut target = root
+        .in_namespace(path)
+        .map_err(|error| SetupError::Local(format!("Error: {}", error.problem)))?;
+    target.supports_mfa = true;
+    target.supports_namespaces = true;
+
+    let key = target.uuid().await.map_err(|error| {
+        SetupError::Rejected(format!(
+            "Error reading the mounts of Tenure's namespace {path}: {}. Check the token, or \
+             create the namespace with `tenure namespace create`, which requires cluster version 8",
+            error.problem
+        ))
+    })?;
+
+    if root.uuid().await.is_ok_and(|uuid| uuid == key) {
+        return Err(SetupError::Local(format!(
+            "Error: requests for {path} and for the root reach the same namespace; check that no \
+             proxy removes or replaces the X-Vault-Namespace header"
+        )));
+    }
+    Ok((target, key))
 }
 
 async fn seal_status(name: &str, cluster: &ApiTransport) -> Result<SealStatus, SetupError> {
@@ -132,16 +205,6 @@ async fn check_cluster_version(target: &Target) -> Result<u64, SetupError> {
              `{RAISE_COMMAND}`"
         )))
     }
-}
-
-/// Returns the UUID of `sys/`, which Tenure derives from its barrier keys.
-async fn state_key(target: &Target) -> Result<Zeroizing<String>, Error> {
-    let mounts = target.read("sys/mounts").await?;
-    let mounts: Value = mounts.ok_or_else(Error::malformed)?.parse()?;
-    let uuid = mounts["sys/"]["uuid"]
-        .as_str()
-        .ok_or_else(Error::malformed)?;
-    Ok(Zeroizing::new(uuid.to_owned()))
 }
 
 #[cfg(test)]

@@ -16,6 +16,8 @@ pub(crate) fn on(migration: &Migration, name: &str) -> Option<Error> {
     let failure = migration
         .failure(name)
         .filter(|_| !migration.is_rehearsal)?;
+    let name = migration.full_name(name);
+
     Some(Error {
         is_rejection: failure.is_rejection,
         ..Error::new(

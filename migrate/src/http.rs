@@ -4,12 +4,15 @@ use std::time::{Duration, Instant};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::value::RawValue;
+use serde_json::{Value, value::RawValue};
 use tenure_backoff::Backoff;
 use tenure_outbound::{api_transport::ApiTransport, https::Delivery};
 use zeroize::Zeroizing;
 
-use crate::error::{Error, Result};
+use crate::{
+    compare::Fields,
+    error::{Error, Result},
+};
 
 /// How long a request is retried while the cluster is unavailable or limits the rate.
 const RETRY_WINDOW: Duration = Duration::from_secs(60);
@@ -17,6 +20,12 @@ const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(2);
 /// The maximum length of a server's error message in the report.
 const MESSAGE_CHARS_MAX: usize = 400;
+/// Parts of the errors for a namespace that is sealed, locked or gone.
+const CLOSED_NAMESPACE: [&str; 3] = [
+    "namespace is sealed",
+    "namespace has been locked",
+    "namespace not found",
+];
 const ESCAPED_IN_PATHS: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/')
     .remove(b'-')
@@ -67,6 +76,35 @@ impl Http {
         Self { name, transport }
     }
 
+    /// Returns a client for the namespace with this path from the root.
+    pub fn in_namespace(&self, namespace: &str) -> Result<Self> {
+        match self.transport.in_namespace(namespace.trim_end_matches('/')) {
+            Ok(transport) => Ok(Self::new(self.name, transport)),
+            Err(problem) => Err(Error::new(problem, "Skip the namespace with -exclude.")),
+        }
+    }
+
+    /// Returns the UUID of `sys/`, which identifies the namespace that requests reach.
+    pub async fn uuid(&self) -> Result<Zeroizing<String>> {
+        let mounts = self.send("GET", "sys/mounts", "", "").await?.data;
+        let mounts: Value = mounts.ok_or_else(Error::malformed)?.parse()?;
+        let uuid = mounts["sys/"]["uuid"]
+            .as_str()
+            .ok_or_else(Error::malformed)?;
+
+        Ok(Zeroizing::new(uuid.to_owned()))
+    }
+
+    /// Returns the details that the listing of a path has for each name.
+    pub async fn key_info(&self, path: &str) -> Result<Fields> {
+        let Some(data) = self.get(path, "?list=true").await? else {
+            return Ok(Fields::new());
+        };
+
+        let listing: Value = data.parse()?;
+        Ok(listing["key_info"].as_object().cloned().unwrap_or_default())
+    }
+
     /// Sends a GET request. Returns `None` if nothing exists at the path.
     pub async fn get(&self, path: &str, query: &str) -> Result<Option<Data>> {
         match self.send("GET", path, query, "").await {
@@ -112,7 +150,7 @@ impl Http {
                     Error::fatal(format!("{} is unavailable: {}", self.name, error.problem))
                 }
                 Ok((status, body)) => match self.parse(status, &body) {
-                    Err(error) if matches!(status, 412 | 429 | 502..=504) => error,
+                    Err(error) if matches!(error.status, Some(412 | 429 | 502..=504)) => error,
                     result => return result,
                 },
             };
@@ -138,7 +176,12 @@ impl Http {
             });
         }
 
-        let errors = envelope.unwrap_or_default().errors.unwrap_or_default();
+        let mut errors = envelope.unwrap_or_default().errors.unwrap_or_default();
+        // Tenure repeats Vault's message at the start of its own.
+        if matches!(errors.as_slice(), [short, long] if long.starts_with(short.as_str())) {
+            errors.remove(0);
+        }
+
         let message = errors
             .iter()
             .flat_map(|error| error.split_whitespace())
@@ -146,6 +189,14 @@ impl Http {
             .join(" ");
         let message: String = message.chars().take(MESSAGE_CHARS_MAX).collect();
         let problem = format!("{} returned HTTP {status}: {message}", self.name);
+
+        // Without a status, this is neither retried nor mistaken for a deleted object.
+        if matches!(status, 404 | 503) && CLOSED_NAMESPACE.iter().any(|part| message.contains(part))
+        {
+            let remedy = "Check that the namespace exists and is neither sealed nor locked, or \
+                skip it with -exclude.";
+            return Err(Error::new(problem, remedy));
+        }
 
         let remedy = match status {
             300..400 => "Use the address of the active node.",

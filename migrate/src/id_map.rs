@@ -54,12 +54,29 @@ impl IdMap {
             .collect()
     }
 
+    /// Returns an identifier in a policy's paths or parameter values whose object was never seen.
+    pub fn unknown_reference<'a>(&self, policy: &'a str) -> Option<&'a str> {
+        let mut references = policy.split('"').flat_map(|text| {
+            let in_paths = text
+                .match_indices('/')
+                .map(move |(slash, _)| text.split_at(slash + 1))
+                .filter(|(directory, _)| is_id_directory(directory))
+                .map(|(_, rest)| rest);
+            in_paths.chain([text])
+        });
+
+        references.find_map(|text| {
+            let id = namespaced_id(text).or(uuid(text)).or(accessor(text))?;
+            (!self.contains(id)).then_some(id)
+        })
+    }
+
     fn is_partial_glob(&self, text: &str) -> bool {
         let (directory, glob) = text.split_at(text.rfind('/').map_or(0, |slash| slash + 1));
         let literal = glob.trim_matches('*');
         let may_name_id = match directory.trim_start_matches('/') {
             "" => literal.len() >= GLOB_BYTES_MIN,
-            directory => ID_PATHS.contains(&directory) || directory == "identity/+/id/",
+            directory => is_id_directory(directory),
         };
 
         if !may_name_id || literal.is_empty() || literal == glob || self.contains(literal) {
@@ -112,6 +129,14 @@ impl IdMap {
 
         out
     }
+}
+
+/// Returns whether the names in a directory are identifiers. It can start with a namespace.
+pub(crate) fn is_id_directory(directory: &str) -> bool {
+    let segments: Vec<&str> = directory.split('/').collect();
+
+    matches!(segments[..], [.., "identity", _, "id", ""])
+        || ID_PATHS.iter().any(|path| directory.ends_with(path))
 }
 
 /// Returns the template variables that are filled with an ID which Tenure replaces. One that
@@ -168,6 +193,14 @@ fn namespaced_id(text: &str) -> Option<&str> {
     text.strip_suffix(rest)
 }
 
+/// Returns the auth method's accessor at the start of a string.
+fn accessor(text: &str) -> Option<&str> {
+    let word = text.split(is_separator).next()?;
+    let (_, suffix) = word.strip_prefix("auth_")?.rsplit_once('_')?;
+
+    (suffix.len() >= 8 && suffix.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(word)
+}
+
 fn is_separator(letter: char) -> bool {
     !(letter.is_ascii_alphanumeric() || "-_".contains(letter))
 }
@@ -175,6 +208,25 @@ fn is_separator(letter: char) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unknown_identifiers_are_found_outside_the_paths_of_secrets() {
+        let mut ids = IdMap::default();
+        ids.insert("auth_jwt_0000000a", None);
+
+        for (text, expected) in [
+            ("shop/identity/group/id/ID", true),
+            ("ID", true),
+            ("shop/sys/locked-users/auth_jwt_0000000b/*", true),
+            ("auth_jwt_0000000a", false),
+            ("auth_method_types", false),
+            ("shop/kv/ID", false),
+        ] {
+            let quoted =
+                format!("{text:?}").replace("ID", "c9d10594-ff14-c46e-577a-6695a38d628d.Ab");
+            assert_eq!(ids.unknown_reference(&quoted).is_some(), expected, "{text}");
+        }
+    }
 
     #[test]
     fn variables_that_depend_on_a_new_id_are_found() {
@@ -220,6 +272,7 @@ mod tests {
         for (text, expected) in [
             ("identity/group/id/db*", true),
             ("db010594-ff14-c46e-577a-6695a38d628d*", true),
+            ("shop/identity/+/id/db*", true),
             ("*.Ab3xYz", true),
             ("auth_jwt_1*", true),
             ("auth_jwt_12*", false),

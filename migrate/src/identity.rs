@@ -17,14 +17,13 @@ use crate::{
     http::check_path,
     migration::Migration,
     mounts::Mount,
-    namespaces::report_foreign_memberships,
     record::Record,
     report::{Kind, Outcome},
     withdrawal::Withdrawal,
 };
 
 /// The start of the names of the state's entries for IDs. Their `target` is the new ID.
-const ID_ENTRY: &str = "ID ";
+pub(crate) const ID_ENTRY: &str = "ID ";
 
 /// The source's entities and groups.
 pub(crate) struct Identities {
@@ -37,15 +36,6 @@ pub(crate) struct Identities {
 }
 
 pub(crate) async fn copy(migration: &Migration, mounts: &[Mount]) -> Identities {
-    // Policies and groups keep referring to a copy even if this run skips it or fails to read it.
-    for (name, entry) in migration.state.under(ID_ENTRY) {
-        let old_id = name.trim_start_matches(ID_ENTRY);
-        migration
-            .ids
-            .borrow_mut()
-            .insert(old_id, Some(&entry.target));
-    }
-
     let entities = read_all(migration, "entity").await;
     // These stay disabled until their groups and policies have been copied.
     let withdrawn = entities.iter().filter(|entity| {
@@ -67,12 +57,6 @@ pub(crate) async fn copy(migration: &Migration, mounts: &[Mount]) -> Identities 
         .await;
 
     let mut groups = read_all(migration, "group").await;
-    for (owner, objects) in [("entity", &entities), ("group", &groups)] {
-        for object in objects {
-            report_foreign_memberships(migration, &name_of(owner, object), object);
-        }
-    }
-
     let by_id = groups
         .iter()
         .map(|group| (text(group, "id").to_owned(), group.clone()));
@@ -124,7 +108,12 @@ impl Identities {
         for entity in &self.entities {
             let name = name_of("entity", entity);
             let policies = dependencies::on_policies(migration, strings(entity, "policies"));
-            let groups = self.group_failure(migration, strings(entity, "group_ids"));
+            // The entity's own list lacks the groups that replace those of other namespaces.
+            let direct = self
+                .hierarchy
+                .parents(text(entity, "id"))
+                .map(String::as_str);
+            let groups = self.group_failure(migration, strings(entity, "group_ids").chain(direct));
             let mfa = mfa_error(text(entity, "id"));
             let mut blocker = dependencies::worst(policies.into_iter().chain(groups).chain(mfa));
             // This run wrote the entity before it knew of the failure.

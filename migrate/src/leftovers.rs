@@ -6,42 +6,28 @@ use serde_json::Value;
 
 use crate::{
     compare::{Fields, is_set},
-    error::{Error, Result},
+    error::Result,
     mfa,
     migration::Migration,
     mounts::Mount,
+    namespaces::{NAMESPACES, ancestors, describe},
     record::fingerprint,
+    report::Level,
     state::Entry,
 };
 
-/// The directories outside mounts whose objects are not copied, with the problem and the remedy.
-const UNSUPPORTED: [(&str, &str, &str); 14] = [
-    (
-        "sys/namespaces/",
-        "Namespaces are not copied.",
-        "Copy each one to its own cluster with -source-namespace.",
-    ),
-    ("sys/policies/egp/", SENTINEL.0, SENTINEL.1),
-    ("sys/policies/rgp/", SENTINEL.0, SENTINEL.1),
-    ("sys/quotas/rate-limit/", QUOTAS.0, QUOTAS.1),
-    ("sys/quotas/lease-count/", QUOTAS.0, QUOTAS.1),
+/// A directory whose objects are not copied, with the problem and the remedy.
+type Unsupported = (&'static str, &'static str, &'static str);
+
+/// Such directories of every namespace, outside its mounts.
+const UNSUPPORTED: [Unsupported; 7] = [
     ("identity/mfa/method/duo/", OTHER_MFA.0, OTHER_MFA.1),
     ("identity/mfa/method/okta/", OTHER_MFA.0, OTHER_MFA.1),
     ("identity/mfa/method/pingid/", OTHER_MFA.0, OTHER_MFA.1),
     (
-        "sys/storage/raft/snapshot-auto/config/",
-        "Snapshot schedules are part of each Tenure node's configuration.",
-        "Add a schedule to the configuration file.",
-    ),
-    (
         "identity/oidc/client/",
         "Tenure is not an OIDC provider.",
         "Keep its clients on the source.",
-    ),
-    (
-        "sys/config/ui/headers/",
-        "Tenure's console has no custom response headers.",
-        "Add them in a proxy in front of Tenure.",
     ),
     (
         "sys/config/ui/custom-messages/",
@@ -59,25 +45,45 @@ const UNSUPPORTED: [(&str, &str, &str); 14] = [
         "Keep the mounts that use them on the source.",
     ),
 ];
+/// Such directories of the whole cluster.
+const UNSUPPORTED_IN_CLUSTER: [Unsupported; 2] = [
+    (
+        "sys/storage/raft/snapshot-auto/config/",
+        "Snapshot schedules are part of each Tenure node's configuration.",
+        "Add a schedule to the configuration file.",
+    ),
+    (
+        "sys/config/ui/headers/",
+        "Tenure's console has no custom response headers.",
+        "Add them in a proxy in front of Tenure.",
+    ),
+];
 const HEADERS: &str = "sys/config/auditing/request-headers";
 /// The headers that Vault audits without being configured to.
 const BUILT_IN_HEADERS: [&str; 3] = ["correlation-id", "user-agent", "x-correlation-id"];
 const DELETED: &str =
     "It was deleted on the source after it was copied, and still exists in Tenure.";
-const SENTINEL: (&str, &str) = (
-    "Tenure does not enforce Sentinel policies.",
-    "Express the restrictions in ACL policies.",
-);
 const OTHER_MFA: (&str, &str) = (
     "Tenure has no Duo, Okta or PingID methods.",
     "Use a TOTP method, or an OIDC provider that enforces MFA.",
 );
-const QUOTAS: (&str, &str) = (
-    "Quotas are not copied, because they could throttle the migration.",
-    "Create them afterwards with `tenure quota`.",
-);
 
 pub(crate) async fn report_unsupported(migration: &Migration) {
+    for (directory, problem, remedy) in UNSUPPORTED {
+        report_each(migration, directory, problem, remedy).await;
+    }
+    for directory in ["sys/policies/egp/", "sys/policies/rgp/"] {
+        migration
+            .step(directory, report_sentinel(migration, directory))
+            .await;
+    }
+
+    if migration.is_top() {
+        report_cluster(migration).await;
+    }
+}
+
+async fn report_cluster(migration: &Migration) {
     migration.not_copied(
         "auth/token/",
         "Tokens, their leases and their cubbyholes cannot be read.",
@@ -85,11 +91,9 @@ pub(crate) async fn report_unsupported(migration: &Migration) {
          credentials.",
     );
 
-    for (directory, problem, remedy) in UNSUPPORTED {
+    for (directory, problem, remedy) in UNSUPPORTED_IN_CLUSTER {
         report_each(migration, directory, problem, remedy).await;
     }
-
-    report_inherited_quotas(migration).await;
 
     let devices = async {
         let devices = optional(
@@ -122,19 +126,28 @@ pub(crate) async fn report_unsupported(migration: &Migration) {
     .await;
 }
 
-/// Reports the quotas of the root namespace, if another one is copied.
-async fn report_inherited_quotas(migration: &Migration) {
-    let Some((_, root)) = migration.source.ancestors.first() else {
-        return;
-    };
+/// Reports Sentinel policies, including those above the selected namespace, as lost restrictions.
+async fn report_sentinel(migration: &Migration, directory: &str) -> Result<()> {
+    let namespace = migration.source.namespace.as_str();
+    let above = ancestors(namespace).filter(|_| migration.is_top());
 
-    let problem = "Quotas of the root namespace can apply to the copied one, but are not copied.";
-    for directory in ["sys/quotas/rate-limit/", "sys/quotas/lease-count/"] {
-        let list = async { optional(migration, directory, root.list(directory).await) };
-        for name in migration.step(directory, list).await.unwrap_or_default() {
-            migration.not_copied(&format!("{directory}{name}"), problem, QUOTAS.1);
+    for origin in above.chain([namespace]) {
+        let names = migration.source.in_namespace(origin)?.list(directory).await;
+
+        for name in optional(migration, directory, names)? {
+            migration.note(
+                Level::DifferentAccess,
+                &format!("{directory}{name}"),
+                &format!(
+                    "Tenure does not enforce the Sentinel policies of the source's {}.",
+                    describe(origin)
+                ),
+                "Express the restrictions in ACL policies, and skip this path with -exclude.",
+            );
         }
     }
+
+    Ok(())
 }
 
 /// Reports the headers that the source audits and Tenure does not.
@@ -142,9 +155,12 @@ async fn report_audited_headers(migration: &Migration) -> Result<()> {
     let Some(source) = optional(migration, HEADERS, migration.source.read(HEADERS).await)? else {
         return Ok(());
     };
-    let target = migration.target.read(HEADERS).await?;
+    let target = migration.target.read_in_root(HEADERS).await?;
     let source: Value = source.parse()?;
-    let target: Value = target.ok_or_else(Error::malformed)?.parse()?;
+    let target: Value = target
+        .map(|data| data.parse())
+        .transpose()?
+        .unwrap_or_default();
     for (name, settings) in source["headers"].as_object().into_iter().flatten() {
         let is_built_in = BUILT_IN_HEADERS.contains(&name.as_str()) && settings["hmac"] == false;
         if !is_built_in && target["headers"][name] != *settings {
@@ -226,6 +242,16 @@ pub(crate) async fn handle_deleted(migration: &Migration, mounts: &[Mount]) {
             || mounts.iter().any(is_in_mount);
 
         match &entry.paths {
+            None if name.starts_with(NAMESPACES) => {
+                migration
+                    .step(name, report_deleted_namespace(migration, name))
+                    .await;
+            }
+            _ if migration.source.overlay.borrow().may_lack(name) => migration.differs(
+                name,
+                "Its original was not found, but may be in a namespace that this run did not copy.",
+                "-prune keeps it. If its restrictions are no longer needed, delete it in Tenure.",
+            ),
             None if name.ends_with('/') && !has_mount => migration.differs(
                 name,
                 "The mount no longer exists on the source.",
@@ -254,6 +280,24 @@ pub(crate) async fn handle_deleted(migration: &Migration, mounts: &[Mount]) {
     migration
         .for_each("Checking for deletions", &candidates, check)
         .await;
+}
+
+/// Reports a namespace that only Tenure still has. Nothing in it is pruned.
+async fn report_deleted_namespace(migration: &Migration, path: &str) -> Result<()> {
+    let name = path.trim_start_matches(NAMESPACES);
+    let child = format!("{name}/");
+    // The entry with a further segment is for the metadata.
+    if name.contains('/') || migration.has_seen(&child) {
+        return Ok(());
+    }
+
+    if migration.source.read(path).await?.is_none() && migration.target.read(path).await?.is_some()
+    {
+        let remedy =
+            "-prune deletes no namespaces. If it is no longer needed, delete it in Tenure.";
+        migration.differs(&child, DELETED, remedy);
+    }
+    Ok(())
 }
 
 /// Reports a transit key that only Tenure still has. Deleting it could make data unreadable.
@@ -316,6 +360,10 @@ async fn handle_one(
             return Ok(());
         }
 
+        // If the namespace was deleted during this run, all of its objects seem to be.
+        if !migration.source.namespace.is_empty() {
+            migration.source.uuid().await?;
+        }
         if !migration.options.dry_run {
             migration.target.delete(target_path).await?;
         }

@@ -6,6 +6,7 @@
 //! would lose their second factor (`mfa`). At the end, `access` compares the capabilities on both
 //! servers. A dry run first writes everything to a temporary server ([`Migrator::rehearse`]).
 //!
+//! `stages` runs these steps across a tree of `namespaces`.
 //! `only` copies selected kv secrets instead, and `recovery` has the rules for a snapshot source.
 
 #![forbid(unsafe_code)]
@@ -36,19 +37,22 @@ mod mounts;
 mod namespaces;
 mod only;
 mod policies;
+mod quotas;
 mod record;
 mod recovery;
 mod report;
+mod run;
 mod server;
 mod source;
 mod ssh;
+mod stages;
 mod state;
 mod system_settings;
 mod target;
 mod transit;
 mod withdrawal;
 
-pub use clusters::Clusters;
+pub use clusters::{Clusters, Namespaces};
 pub use error::SetupError;
 pub use migration::Options;
 pub use migrator::Migrator;

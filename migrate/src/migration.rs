@@ -1,8 +1,9 @@
-//! The context of a run, which executes steps, records their results and shows progress.
+//! The context of one namespace, which executes steps, records their results and shows progress.
 
 use std::{
-    cell::{Cell, RefCell},
+    cell::RefCell,
     collections::{BTreeMap, HashMap, HashSet},
+    rc::Rc,
     time::{Duration, Instant},
 };
 
@@ -13,7 +14,8 @@ use crate::{
     error::{Error, Result},
     http::check_path,
     id_map::IdMap,
-    report::{Kind, Level, Outcome, Summary},
+    report::{Kind, Level, Outcome},
+    run::Run,
     source::Source,
     state::{Entry, State},
     target::Target,
@@ -45,17 +47,27 @@ pub struct Options {
     pub progress: fn(&str),
 }
 
-/// One run. Its steps are concurrent, but all run on one thread.
+/// The copy of one namespace. Its steps are concurrent, but all run on one thread.
+///
+/// Names are local to the namespace, unless they start with a slash.
 pub(crate) struct Migration {
+    pub run: Rc<Run>,
+    /// Its path from the selected namespace.
+    pub namespace: String,
+    /// Whether Tenure lacked the namespace when the run started.
+    pub is_missing: bool,
     pub source: Source,
     pub target: Target,
     pub state: State,
     pub options: Options,
-    pub ids: RefCell<IdMap>,
+    /// All namespaces share this map.
+    pub ids: Rc<RefCell<IdMap>>,
+    /// The MFA methods that this namespace's enforcements can use.
+    pub methods: RefCell<IdMap>,
     /// Whether the target is the temporary server of a dry run.
     pub is_rehearsal: bool,
     /// In a dry run: the finished run against the temporary server.
-    pub rehearsal: Option<Box<Self>>,
+    pub rehearsal: Option<Rc<Self>>,
     /// The failures that keep a mount's roles from being copied, by the mount's path.
     pub blocked_mounts: RefCell<HashMap<String, Error>>,
     /// The failure that keeps identities and login roles from being changed, because a login could
@@ -63,13 +75,9 @@ pub(crate) struct Migration {
     pub mfa_blocker: RefCell<Option<Error>>,
     /// The objects that this run has taken out of use or, in a dry run, would.
     pub withdrawn: RefCell<HashSet<String>>,
-    summary: RefCell<Summary>,
     /// The objects that this run found on the source, with their outcomes.
     seen: RefCell<HashMap<String, (Kind, Option<Outcome>)>>,
     failures: RefCell<BTreeMap<String, Error>>,
-    /// The arguments of `-exclude` that have skipped something.
-    used_exclusions: RefCell<Vec<String>>,
-    is_stopped: Cell<bool>,
 }
 
 impl Migration {
@@ -79,53 +87,94 @@ impl Migration {
             target,
             state,
             options,
-            ids: RefCell::default(),
+            run: Rc::default(),
+            namespace: String::new(),
+            is_missing: false,
+            ids: Rc::default(),
+            methods: RefCell::default(),
             is_rehearsal: false,
             rehearsal: None,
             blocked_mounts: RefCell::default(),
             mfa_blocker: RefCell::default(),
             withdrawn: RefCell::default(),
             failures: RefCell::default(),
-            summary: RefCell::default(),
             seen: RefCell::default(),
-            used_exclusions: RefCell::default(),
-            is_stopped: Cell::new(false),
         }
     }
 
-    pub fn finish(self) -> Summary {
-        let seen = self.seen.take();
-        let mut summary = self.summary.take();
-        for (name, (kind, outcome)) in seen {
+    /// Creates the context of a child namespace. `name` ends in a slash.
+    pub fn child(&self, name: &str, source: Source, target: Target) -> Self {
+        let namespace = format!("{}{name}", self.namespace);
+        let state = self.state.for_descendant(&namespace);
+
+        Self {
+            run: Rc::clone(&self.run),
+            namespace,
+            ids: Rc::clone(&self.ids),
+            is_rehearsal: self.is_rehearsal,
+            ..Self::new(source, target, state, self.options.clone())
+        }
+    }
+
+    /// Returns whether this is the selected namespace.
+    pub fn is_top(&self) -> bool {
+        self.namespace.is_empty()
+    }
+
+    /// Returns the report's name for an object, or for a step whose name is a phrase.
+    pub fn full_name(&self, name: &str) -> String {
+        let is_phrase = name.contains(' ') && !name.contains('/');
+
+        match name.strip_prefix('/') {
+            Some(full) => full.to_owned(),
+            None if is_phrase && !self.is_top() => format!("{name} in {}", self.namespace),
+            None => format!("{}{name}", self.namespace),
+        }
+    }
+
+    /// Splits a path into the deepest descendant that it starts with, if any, and the rest.
+    pub fn split_path<'a>(&self, path: &'a str) -> (&'a str, &'a str) {
+        let namespaces = self.run.namespaces.borrow();
+
+        path.rmatch_indices('/')
+            .map(|(slash, _)| path.split_at(slash + 1))
+            .find(|(prefix, _)| namespaces.contains(&self.full_name(prefix)))
+            .unwrap_or(("", path))
+    }
+
+    /// Adds this namespace's objects to the report's counts.
+    pub fn count_outcomes(&self) {
+        for (name, (kind, outcome)) in self.seen.take() {
             if outcome.is_some() || self.failure(&name).is_some() {
-                summary.count(kind, outcome);
+                self.run.summary.borrow_mut().count(kind, outcome);
             }
         }
-        summary.dry_run = self.options.dry_run;
-        summary
     }
 
     /// Returns whether a fatal error has stopped the run.
     pub fn is_stopped(&self) -> bool {
-        self.is_stopped.get()
+        self.run.fatal_error.borrow().is_some()
     }
 
     /// Returns whether steps for this object are not run, and records the exclusions that match.
     pub fn skips(&self, name: &str) -> bool {
-        let mut used = self.used_exclusions.borrow_mut();
+        let is_excluded = self.source.overlay.borrow().excluded.contains(name);
+        let name = &self.full_name(name);
+
+        let mut used = self.run.used_exclusions.borrow_mut();
         for path in &self.options.exclude {
             if is_under(name, path) && !used.contains(path) {
                 used.push(path.clone());
             }
         }
 
-        self.is_stopped.get() || is_under_any(name, &used)
+        self.is_stopped() || is_excluded || is_under_any(name, &used)
     }
 
     /// Returns the arguments of `-exclude` that have skipped nothing so far, unless they are in an
     /// excluded directory.
     pub fn unused_exclusions(&self) -> Vec<&str> {
-        let used = self.used_exclusions.borrow();
+        let used = self.run.used_exclusions.borrow();
         let paths = self.options.exclude.iter();
         paths
             .map(|path| path.trim_matches('/'))
@@ -135,7 +184,7 @@ impl Migration {
 
     /// Returns whether changes to this object in Tenure may be replaced.
     pub fn overwrites(&self, name: &str) -> bool {
-        self.options.overwrite || is_under_any(name, &self.options.overwrite_path)
+        self.options.overwrite || is_under_any(&self.full_name(name), &self.options.overwrite_path)
     }
 
     pub fn has_seen(&self, name: &str) -> bool {
@@ -173,8 +222,7 @@ impl Migration {
 
     /// Returns the error that stopped the run, if one did.
     pub fn fatal_error(&self) -> Option<Error> {
-        let failures = self.failures.borrow();
-        failures.values().find(|error| error.is_fatal).cloned()
+        self.run.fatal_error.borrow().clone()
     }
 
     /// Fails if this is a dry run, and the object failed in its rehearsal.
@@ -190,17 +238,34 @@ impl Migration {
         if self.skips(name) {
             return None;
         }
-        let error = match step.await {
-            Ok(value) => return Some(value),
-            Err(error) => error,
-        };
-        // Concurrent steps fail for the same reason, which is reported once.
-        if !(error.is_fatal && self.is_stopped.replace(true)) {
-            let mut summary = self.summary.borrow_mut();
-            summary.add(Level::Failed, name, &error.problem, &error.remedy);
+
+        step.await.map_err(|error| self.fail(name, error)).ok()
+    }
+
+    /// Reports the failure of work that is needed even for an excluded object, unless it is one.
+    pub fn report_failure<T>(&self, name: &str, result: &Result<T>) {
+        if let Err(error) = result
+            && (error.is_fatal || !self.skips(name))
+        {
+            self.fail(name, error.clone());
         }
+    }
+
+    fn fail(&self, name: &str, error: Error) {
+        // Concurrent steps fail for the same reason, which is reported once.
+        if !(error.is_fatal && self.is_stopped()) {
+            self.add_finding(Level::Failed, name, &error.problem, &error.remedy);
+        }
+        if error.is_fatal {
+            self.run.fatal_error.replace(Some(error.clone()));
+        }
+
         self.failures.borrow_mut().insert(name.to_owned(), error);
-        None
+    }
+
+    fn add_finding(&self, level: Level, name: &str, problem: &str, remedy: &str) {
+        let mut summary = self.run.summary.borrow_mut();
+        summary.add(level, &self.full_name(name), problem, remedy);
     }
 
     /// Runs the step that copies an object, and counts its outcome.
@@ -211,11 +276,18 @@ impl Migration {
         step: impl Future<Output = Result<Outcome>>,
     ) -> Option<Outcome> {
         let checked = async {
-            // Only a mount's name ends in a slash, and an object with an empty name would too.
+            // Only a mount's or namespace's name ends in a slash, as an empty name would.
             // Entities and groups can have any name.
-            if !matches!(kind, Kind::Mounts | Kind::Entities | Kind::Groups) {
+            if !matches!(
+                kind,
+                Kind::Namespaces | Kind::Mounts | Kind::Entities | Kind::Groups
+            ) {
                 check_path(name)?;
             }
+            if let Some(error) = self.source.overlay.borrow().obstacles.get(name) {
+                return Err(error.clone());
+            }
+
             let outcome = step.await?;
             if outcome.is_write() {
                 self.check_rehearsal(name)?;
@@ -223,10 +295,15 @@ impl Migration {
             Ok(outcome)
         };
         let outcome = self.step(name, checked).await;
+        self.record(kind, name, outcome);
+        outcome
+    }
+
+    /// Records an object's outcome. `None` is a failure or an exclusion.
+    pub fn record(&self, kind: Kind, name: &str, outcome: Option<Outcome>) {
         self.seen
             .borrow_mut()
             .insert(name.to_owned(), (kind, outcome));
-        outcome
     }
 
     /// Applies the decision for an object. Returns its outcome, or `None` if the caller must write
@@ -279,11 +356,11 @@ impl Migration {
     }
 
     pub fn count_pruned(&self) {
-        self.summary.borrow_mut().pruned += 1;
+        self.run.summary.borrow_mut().pruned += 1;
     }
 
     pub fn count_compared(&self) {
-        self.summary.borrow_mut().compared += 1;
+        self.run.summary.borrow_mut().compared += 1;
     }
 
     /// Reports that an object behaves differently in Tenure.
@@ -304,28 +381,34 @@ impl Migration {
     /// Reports a finding, unless its object is excluded.
     pub fn note(&self, level: Level, name: &str, problem: &str, remedy: &str) {
         if !self.skips(name) {
-            self.summary.borrow_mut().add(level, name, problem, remedy);
+            self.add_finding(level, name, problem, remedy);
         }
     }
 
     /// Reports a finding that `-exclude` must not hide.
     pub fn note_even_if_excluded(&self, level: Level, name: &str, problem: &str, remedy: &str) {
         if !self.is_stopped() {
-            self.summary.borrow_mut().add(level, name, problem, remedy);
+            self.add_finding(level, name, problem, remedy);
+        }
+    }
+
+    fn progress(&self, line: &str) {
+        match self.namespace.as_str() {
+            "" => (self.options.progress)(line),
+            namespace => (self.options.progress)(&format!("[{namespace}] {line}")),
         }
     }
 
     /// Runs `step` for each item, several at a time, and reports the progress.
     pub async fn for_each<T>(&self, label: &str, items: &[T], step: impl AsyncFn(&T)) {
         let print = |done| {
-            let line = format!("{label}: {done} of {}", items.len());
-            (self.options.progress)(&line);
+            self.progress(&format!("{label}: {done} of {}", items.len()));
         };
         let steps = stream::iter(items).map(|item| step(item));
         let mut steps = steps.buffer_unordered(self.options.parallel.into());
         let mut done = 0;
         let mut printed = Instant::now();
-        while steps.next().await.is_some() && !self.is_stopped.get() {
+        while steps.next().await.is_some() && !self.is_stopped() {
             done += 1;
             if done == items.len() || printed.elapsed() >= PROGRESS_INTERVAL {
                 print(done);
@@ -360,8 +443,7 @@ impl Migration {
                 }
 
                 if printed.elapsed() >= PROGRESS_INTERVAL {
-                    let line = format!("{name}: {} found", objects.len());
-                    (self.options.progress)(&line);
+                    self.progress(&format!("{name}: {} found", objects.len()));
                     printed = Instant::now();
                 }
             }

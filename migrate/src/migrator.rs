@@ -1,27 +1,30 @@
-//! The stages of a migration, in order.
+//! Opens a migration, rehearses it for a dry run, and runs it.
 
-use std::path::Path;
+use std::{path::Path, rc::Rc};
 
 use serde_json::{Value, json};
 use tenure_outbound::api_transport::ApiTransport;
 
 use crate::{
-    access, backends,
     clusters::Clusters,
     error::{Error, SetupError},
-    identity, identity_tokens, leftovers,
-    mfa::LoginMfa,
     migration::{Migration, Options},
-    mounts::{self, Mount},
-    namespaces, only, policies, recovery,
+    namespaces::{NAMESPACES, Tree, describe},
+    only, recovery,
     report::Report,
+    stages,
     state::State,
-    system_settings,
     target::Target,
 };
 
+/// The name of [`Tree::empty_namespace`].
+const EMPTY_NAMESPACE: &str = "tenure-migrate-empty/";
+
 /// A migration that is ready to run.
-pub struct Migrator(Migration);
+pub struct Migrator {
+    top: Migration,
+    rehearsal: Option<Tree>,
+}
 
 impl Migrator {
     /// Opens the state file, which records what earlier runs copied.
@@ -54,7 +57,18 @@ impl Migrator {
         if !options.dry_run {
             target.allow_writes();
         }
-        Ok(Self(Migration::new(source, target, state, options)))
+        if !source.namespace.is_empty() || !target.namespace.is_empty() {
+            (options.progress)(&format!(
+                "From the source's {} to Tenure's {}",
+                describe(&source.namespace),
+                describe(&target.namespace)
+            ));
+        }
+
+        Ok(Self {
+            top: Migration::new(source, target, state, options),
+            rehearsal: None,
+        })
     }
 
     /// Returns the configuration for the server of [`Self::rehearse`]: the target's TTL limits,
@@ -64,7 +78,7 @@ impl Migrator {
     /// The limits cannot be read.
     pub async fn rehearsal_config(&self) -> Result<Value, String> {
         let limits: Value = self
-            .0
+            .top
             .target
             .read("sys/mounts/cubbyhole/tune")
             .await
@@ -81,95 +95,85 @@ impl Migrator {
     /// attributes that server's errors to Tenure, whose errors they predict.
     ///
     /// # Errors
-    /// The server cannot be emptied.
+    /// The server cannot be prepared.
     pub async fn rehearse(&mut self, server: ApiTransport) -> Result<(), String> {
-        let dry_run = &mut self.0;
-        let progress = dry_run.options.progress;
+        let progress = self.top.options.progress;
 
-        let mut target = Target::read_only(server);
-        target.allow_writes();
-        target.supports_mfa = true;
-        // Unlike a new cluster, a development server has a mount.
-        target
-            .delete("sys/mounts/secret")
+        progress("Rehearsing on a temporary server");
+        let rehearsal = Box::pin(rehearse(&self.top, Target::read_only(server)))
             .await
             .map_err(|error| error.problem)?;
 
-        let options = Options {
-            dry_run: false,
-            ..dry_run.options.clone()
-        };
-        let mut rehearsal =
-            Migration::new(dry_run.source.clone(), target, State::in_memory(), options);
-        rehearsal.is_rehearsal = true;
-
-        progress("Rehearsing on a temporary server");
-        if rehearsal.options.only.is_empty() {
-            copy_all(&rehearsal).await;
-        } else {
-            only::copy(&rehearsal).await;
+        if let Some(error) = rehearsal.top.fatal_error() {
+            self.top.report_failure::<()>("The rehearsal", &Err(error));
         }
 
-        if let Some(error) = rehearsal.fatal_error() {
-            dry_run
-                .step::<()>("The rehearsal", async { Err(error) })
-                .await;
-        }
-
-        dry_run.rehearsal = Some(Box::new(rehearsal));
+        self.top.rehearsal = Some(Rc::clone(&rehearsal.top));
+        self.rehearsal = Some(rehearsal);
         progress("Comparing with Tenure");
         Ok(())
     }
 
     /// Copies the source. A full migration also lists what remains there, and compares access.
     pub async fn run(self) -> Report {
-        let migration = self.0;
+        let mut tree = Tree::discover(self.top, self.rehearsal.as_ref()).await;
 
-        if !migration.options.only.is_empty() {
-            only::copy(&migration).await;
-        } else if let Some(mounts) = copy_all(&migration).await {
-            leftovers::report_unsupported(&migration).await;
-            namespaces::report_inherited_mfa(&migration).await;
-            system_settings::report(&migration).await;
-            leftovers::handle_deleted(&migration, &mounts).await;
-            access::compare(&migration, &mounts).await;
+        if tree.top.options.only.is_empty() {
+            tree.create().await;
+            let mounted = Box::pin(stages::copy(&tree)).await;
+            Box::pin(stages::review(&tree, &mounted)).await;
+        } else {
+            Box::pin(only::copy(&mut tree)).await;
         }
 
-        for path in migration.unused_exclusions() {
-            (migration.options.progress)(&format!("WARNING! -exclude={path} skipped nothing"));
+        for path in tree.top.unused_exclusions() {
+            (tree.top.options.progress)(&format!("WARNING! -exclude={path} skipped nothing"));
         }
 
-        migration.finish().into_report()
+        tree.finish()
     }
 }
 
-/// Copies everything, in dependency order: policies refer to mount accessors and identity IDs, and
-/// a role must not allow logins before its policies and login enforcements exist. Returns the
-/// source's mounts.
-async fn copy_all(migration: &Migration) -> Option<Vec<Mount>> {
-    let mounts = mounts::copy(migration).await?;
-    let mut mfa = LoginMfa::begin(migration, &mounts).await;
-    let identities = identity::copy(migration, &mounts).await;
-    let unprotected = mfa.copy_enforcements().await;
-    policies::copy(migration, &mounts).await;
+async fn rehearse(dry_run: &Migration, mut root: Target) -> Result<Tree, Error> {
+    root.allow_writes();
+    root.supports_mfa = true;
+    root.supports_namespaces = dry_run.target.supports_namespaces;
+    // Unlike a new cluster, a development server has a mount.
+    root.delete("sys/mounts/secret").await?;
 
-    let mfa_error = |id: &str| unprotected.get(id).cloned();
-    identities
-        .enforce_dependencies(migration, &mounts, mfa_error)
-        .await;
-    mfa.withhold_mounts().await;
+    let source = dry_run.source.in_namespace(&dry_run.source.namespace)?;
+    let target = create_namespaces(&root, &dry_run.target.namespace).await?;
+    let options = Options {
+        dry_run: false,
+        ..dry_run.options.clone()
+    };
+    let mut top = Migration::new(source, target, State::in_memory(), options);
+    top.is_rehearsal = true;
 
-    // Auth methods go first, so that no login stays suspended while secrets are copied.
-    let ready = || mounts.iter().filter(|mount| mount.is_ready);
-    for mount in ready().filter(|mount| mount.is_auth()) {
-        backends::copy(migration, mount).await;
-    }
-    mfa.finish().await;
-
-    identity_tokens::copy(migration).await;
-    for mount in ready().filter(|mount| !mount.is_auth()) {
-        backends::copy(migration, mount).await;
+    let mut tree = Tree::discover(top, None).await;
+    if tree.has_descendants() {
+        tree.empty_namespace = Some(create_namespaces(&root, EMPTY_NAMESPACE).await?);
     }
 
-    Some(mounts)
+    if dry_run.options.only.is_empty() {
+        tree.create().await;
+        Box::pin(stages::copy(&tree)).await;
+    } else {
+        Box::pin(only::copy(&mut tree)).await;
+    }
+    Ok(tree)
+}
+
+/// Creates each namespace of a path, and returns the last one.
+async fn create_namespaces(root: &Target, path: &str) -> Result<Target, Error> {
+    let mut target = root.clone();
+
+    for name in path.split_terminator('/') {
+        target
+            .write(&format!("{NAMESPACES}{name}"), &json!({}))
+            .await?;
+        target = target.child(&format!("{name}/"))?;
+    }
+
+    Ok(target)
 }

@@ -10,6 +10,8 @@ use crate::{
     compare::{Fields, is_equivalent, is_set, select, text},
     dependencies,
     error::{Error, Result},
+    http::Data,
+    identity::ID_ENTRY,
     ldap::{self, BindDnAliases},
     migration::Migration,
     record::Record,
@@ -135,19 +137,19 @@ pub(crate) async fn read_tables(
     table: &str,
     prefix: &str,
 ) -> Result<(Vec<Mount>, Vec<Mount>)> {
-    let tables = [
-        migration.source.read(table).await?,
-        migration.target.read(table).await?,
-    ];
+    Ok((
+        parse_table(migration.source.read(table).await?, prefix)?,
+        parse_table(migration.target.read(table).await?, prefix)?,
+    ))
+}
 
-    let [source, target] = tables.map(|table| -> Result<Vec<Mount>> {
-        let entries: BTreeMap<String, Fields> = table.ok_or_else(Error::malformed)?.parse()?;
-        Ok(entries
-            .into_iter()
-            .map(|(path, entry)| Mount::new(format!("{prefix}{path}"), entry))
-            .collect())
-    });
-    Ok((source?, target?))
+pub(crate) fn parse_table(table: Option<Data>, prefix: &str) -> Result<Vec<Mount>> {
+    let entries: BTreeMap<String, Fields> = table.ok_or_else(Error::malformed)?.parse()?;
+
+    Ok(entries
+        .into_iter()
+        .map(|(path, entry)| Mount::new(format!("{prefix}{path}"), entry))
+        .collect())
 }
 
 /// Copies the mounts, and returns all of the source's. Returns `None` if they cannot be listed.
@@ -183,6 +185,8 @@ pub(crate) async fn copy(migration: &Migration) -> Option<Vec<Mount>> {
         mount.is_ready = outcome.is_some_and(|outcome| outcome != Outcome::Skipped);
         if mount.is_ready {
             tune(migration, mount, outcome == Some(Outcome::Created)).await;
+            report_node_credentials(migration, mount);
+            migration.report_failure(&mount.path, &record_accessor(migration, mount));
         }
 
         if mount.is_ready && mount.backend == "ldap" {
@@ -192,10 +196,34 @@ pub(crate) async fn copy(migration: &Migration) -> Option<Vec<Mount>> {
         }
     }
 
-    migration
-        .step("sys/mounts/cubbyhole/tune", compare_system_ttls(migration))
-        .await;
+    if migration.is_top() {
+        migration
+            .step("sys/mounts/cubbyhole/tune", compare_system_ttls(migration))
+            .await;
+    }
     Some(mounts)
+}
+
+/// Records a descendant's accessor, which its ancestors' policies need in a run that skips it.
+fn record_accessor(migration: &Migration, mount: &Mount) -> Result<()> {
+    let accessor = migration.ids.borrow().get(&mount.accessor);
+
+    match accessor.filter(|_| !migration.is_top()) {
+        Some(new) => migration.remember(&format!("{ID_ENTRY}{}", mount.accessor), "", &new, None),
+        None => Ok(()),
+    }
+}
+
+fn report_node_credentials(migration: &Migration, mount: &Mount) {
+    let may_use_them = matches!(mount.backend.as_str(), "aws" | "kubernetes");
+
+    if may_use_them && !migration.target.namespace.is_empty() {
+        migration.differs(
+            &mount.path,
+            "In a namespace, it cannot use the AWS or Kubernetes credentials of Tenure's nodes.",
+            "If it uses those of the source's nodes, configure credentials on the mount.",
+        );
+    }
 }
 
 /// Gives a mount the settings with which Tenure accepts it, and treats it as the source does.
@@ -228,7 +256,7 @@ pub(crate) fn adapt(migration: &Migration, mount: &mut Mount) {
     }
 }
 
-/// Predicts that Tenure rejects a mount at or under a namespace. The rehearsal's server has none.
+/// Predicts that Tenure rejects a mount at or under a namespace. The rehearsal lacks Tenure's own.
 async fn check_namespaces(migration: &Migration, mount: &Mount) -> Result<()> {
     let names = match migration.target.list("sys/namespaces/").await {
         // The token may not list them, or the server is older.

@@ -17,6 +17,7 @@ use crate::{
     lost_access::{self, MountPaths},
     migration::Migration,
     mounts::Mount,
+    namespaces::policy_findings,
     record::Record,
     report::{Kind, Level, Outcome},
 };
@@ -155,6 +156,9 @@ async fn copy_acl(
         report_lost_access(migration, name, &rewritten.text, mounts);
     }
 
+    policy_findings::check_skipped_ids(migration, path, text(&source, "policy"))?;
+    policy_findings::report(migration, path, text(&source, "policy"), &parsed);
+
     for variable in id_variables(text(&source, "policy")) {
         migration.differs(
             path,
@@ -239,7 +243,7 @@ fn report_lost_access(migration: &Migration, name: &str, text: &str, mounts: &Mo
 fn report_rules(migration: &Migration, path: &str, policy: &Policy) {
     let acl = Acl::compile(&[policy], None, UnixMillis::default());
     for rule in acl.effective_rules().unwrap_or_default() {
-        if has_capitals_in_name(&rule.path) {
+        if has_capitals_in_name(migration.split_path(&rule.path).1) {
             migration.differs(
                 path,
                 "Rules ignore the case of role, user, entity, group and policy names, so a rule \

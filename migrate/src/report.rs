@@ -9,6 +9,7 @@ use serde::Serialize;
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the names are the labels in the report")]
 pub enum Kind {
+    Namespaces,
     Mounts,
     Settings,
     Entities,

@@ -3,6 +3,8 @@
 //! The file has a header and then one JSON line per change, so an interrupted run loses nothing.
 //! Objects appear only as HMACs, whose key is not in the file. Losing the file is safe: differences
 //! then become conflicts.
+//!
+//! The entries of a descendant namespace are named `/shop/eu//NAME`. No other name starts with a slash.
 
 use std::{
     cell::RefCell,
@@ -11,6 +13,7 @@ use std::{
     io::{self, ErrorKind, Read, Write},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::Path,
+    rc::Rc,
 };
 
 use aws_lc_rs::hmac;
@@ -34,12 +37,14 @@ pub(crate) struct Entry {
     pub paths: Option<(String, String)>,
 }
 
-/// The entries of one source and target, by the name of the object in the report.
+/// The entries of one namespace, by the local name of the object.
 pub(crate) struct State {
     key: hmac::Key,
-    entries: RefCell<BTreeMap<String, Entry>>,
+    /// The start of this namespace's names in `entries`, which all namespaces share.
+    scope: String,
+    entries: Rc<RefCell<BTreeMap<String, Entry>>>,
     /// `None` in a dry run.
-    file: Option<File>,
+    file: Option<Rc<File>>,
 }
 
 impl State {
@@ -93,8 +98,9 @@ impl State {
 
         Ok(Self {
             key: hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()),
-            entries: RefCell::new(entries),
-            file,
+            scope: String::new(),
+            entries: Rc::new(RefCell::new(entries)),
+            file: file.map(Rc::new),
         })
     }
 
@@ -102,41 +108,81 @@ impl State {
     pub fn in_memory() -> Self {
         Self {
             key: hmac::Key::new(hmac::HMAC_SHA256, &[]),
-            entries: RefCell::default(),
+            scope: String::new(),
+            entries: Rc::default(),
             file: None,
         }
+    }
+
+    /// Returns the state of the descendant with this path from the selected namespace.
+    pub fn for_descendant(&self, path: &str) -> Self {
+        Self {
+            key: self.key.clone(),
+            scope: format!("/{path}/"),
+            entries: Rc::clone(&self.entries),
+            file: self.file.clone(),
+        }
+    }
+
+    fn scoped(&self, name: &str) -> String {
+        format!("{}{name}", self.scope)
     }
 
     /// Returns the fingerprint of an object. Equal contents under other names have other ones.
     pub fn fingerprint(&self, name: &str, content: &str) -> String {
         let mut context = hmac::Context::with_key(&self.key);
-        for part in [name, "\0", content] {
+        for part in [self.scope.as_str(), name, "\0", content] {
             context.update(part.as_bytes());
         }
         hex::encode(context.sign())
     }
 
     pub fn get(&self, name: &str) -> Option<Entry> {
-        self.entries.borrow().get(name).cloned()
+        self.entries.borrow().get(&self.scoped(name)).cloned()
     }
 
     /// Returns a copy of the entries whose names start with `prefix`.
     pub fn under(&self, prefix: &str) -> Vec<(String, Entry)> {
+        let prefix = self.scoped(prefix);
         let entries = self.entries.borrow();
         entries
-            .range(prefix.to_owned()..)
-            .take_while(|(name, _)| name.starts_with(prefix))
-            .map(|(name, entry)| (name.clone(), entry.clone()))
+            .range(prefix.clone()..)
+            .take_while(|(name, _)| name.starts_with(&prefix))
+            .filter(|(name, _)| !self.scope.is_empty() || !name.starts_with('/'))
+            .map(|(name, entry)| (name[self.scope.len()..].to_owned(), entry.clone()))
             .collect()
+    }
+
+    /// Returns every namespace's entries that start with `prefix`, each with the namespace's path
+    /// and the rest of its name.
+    pub fn in_all_namespaces(&self, prefix: &str) -> Vec<(String, String, Entry)> {
+        let entries = self.entries.borrow();
+        let found = entries.iter().filter_map(|(name, entry)| {
+            let (namespace, local) = match name.strip_prefix('/') {
+                Some(scoped) => {
+                    let (namespace, local) = scoped.split_once("//")?;
+                    (format!("{namespace}/"), local)
+                }
+                None => (String::new(), name.as_str()),
+            };
+            Some((
+                namespace,
+                local.strip_prefix(prefix)?.to_owned(),
+                entry.clone(),
+            ))
+        });
+
+        found.collect()
     }
 
     /// Stores an entry, or removes it.
     pub fn set(&self, name: &str, entry: Option<Entry>) -> Result<()> {
+        let name = &self.scoped(name);
         let mut entries = self.entries.borrow_mut();
         if entries.get(name) == entry.as_ref() {
             return Ok(());
         }
-        if let Some(mut file) = self.file.as_ref() {
+        if let Some(mut file) = self.file.as_deref() {
             let line = serde_json::to_string(&(name, &entry)).map_err(io::Error::other);
             line.and_then(|line| file.write_all(format!("{line}\n").as_bytes()))
                 .map_err(|error| {
@@ -177,6 +223,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn namespaces_share_a_file_with_the_entries_of_earlier_releases() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let lines = r#"tenure migrate 1 a-to-b
+["shop/kv/a",{"target":"top"}]
+["/shop//kv/a",{"target":"shop"}]
+["/shop/kv//a",{"target":"nested"}]
+"#;
+        std::fs::write(&file, lines).unwrap();
+        let top = State::open(file.path(), "a-to-b", "key", true).unwrap();
+        let shop = top.for_descendant("shop/");
+
+        assert_eq!(top.under("").len(), 1);
+        assert_eq!(top.get("shop/kv/a").unwrap().target, "top");
+        assert_eq!(shop.under("").len(), 1);
+        assert_eq!(shop.get("kv/a").unwrap().target, "shop");
+        assert_eq!(top.in_all_namespaces("kv/")[0].0, "shop/");
+        assert_ne!(top.fingerprint("a", "b"), shop.fingerprint("a", "b"));
+    }
+
+    #[test]
     fn entries_survive_a_line_that_was_cut_off() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("new/state");
@@ -195,7 +261,7 @@ mod tests {
         assert!(open("a-to-b", false).is_err(), "the file is locked");
         state
             .file
-            .as_ref()
+            .as_deref()
             .unwrap()
             .write_all(b"[\"kv/cut\",{")
             .unwrap();

@@ -68,6 +68,10 @@ fn settings() -> [(&'static str, &'static str, Value); 7] {
 
 pub(crate) async fn report(migration: &Migration) {
     for (path, remedy, defaults) in settings() {
+        if !migration.is_top() && !path.starts_with("sys/mounts/") {
+            continue;
+        }
+
         migration
             .step(path, report_one(migration, path, remedy, &defaults))
             .await;
@@ -84,7 +88,7 @@ async fn report_one(
         return Ok(());
     };
     let source: Fields = source.parse()?;
-    let target = migration.target.read(path).await?;
+    let target = migration.target.read_in_root(path).await?;
     let target = target.map(|data| data.parse::<Value>()).transpose()?;
     let changed = changed_fields(&source, &target.unwrap_or_default(), defaults);
     if !changed.is_empty() {

@@ -1,5 +1,7 @@
 //! The Tenure cluster that receives the copy.
 
+use std::rc::Rc;
+
 use serde_json::Value;
 use tenure_outbound::api_transport::ApiTransport;
 use zeroize::Zeroizing;
@@ -8,22 +10,76 @@ use crate::{
     compare::Fields,
     error::{Error, Result},
     http::{Data, Http, Response},
+    namespaces::NAMESPACES,
 };
 
-/// A client that refuses to write during a dry run.
+/// A client for one namespace that refuses to write during a dry run.
+#[derive(Clone)]
 pub(crate) struct Target {
-    http: Http,
+    http: Rc<Http>,
     is_writable: bool,
     /// Whether its cluster version allows login MFA.
     pub supports_mfa: bool,
+    /// Whether its cluster version allows namespaces.
+    pub supports_namespaces: bool,
+    /// The namespace's path from Tenure's root.
+    pub namespace: String,
 }
 
 impl Target {
     pub fn read_only(transport: ApiTransport) -> Self {
         Self {
-            http: Http::new("Tenure", transport),
+            http: Rc::new(Http::new("Tenure", transport)),
             is_writable: false,
             supports_mfa: false,
+            supports_namespaces: false,
+            namespace: String::new(),
+        }
+    }
+
+    /// Returns a client for the namespace with this path from the root.
+    pub fn in_namespace(&self, namespace: &str) -> Result<Self> {
+        Ok(Self {
+            http: Rc::new(self.http.in_namespace(namespace)?),
+            namespace: namespace.to_owned(),
+            ..*self
+        })
+    }
+
+    pub fn child(&self, name: &str) -> Result<Self> {
+        self.in_namespace(&format!("{}{name}", self.namespace))
+    }
+
+    /// Returns whether a namespace exists at this relative path.
+    pub async fn has_descendant(&self, path: &str) -> Result<bool> {
+        let mut parent = self.clone();
+
+        for name in path.split_terminator('/') {
+            if parent.read(&format!("{NAMESPACES}{name}")).await?.is_none() {
+                return Ok(false);
+            }
+            parent = parent.child(&format!("{name}/"))?;
+        }
+
+        Ok(true)
+    }
+
+    /// Sends a dry run's reads to a stand-in, because the namespace does not exist yet.
+    pub fn read_from(&mut self, stand_in: &Self) {
+        self.http = Rc::clone(&stand_in.http);
+        self.is_writable = false;
+    }
+
+    /// Returns a value that identifies the namespace. Tenure derives it from its barrier keys.
+    pub async fn uuid(&self) -> Result<Zeroizing<String>> {
+        self.http.uuid().await
+    }
+
+    /// Reads a setting of the root namespace. Returns `None` if a namespace's token may not.
+    pub async fn read_in_root(&self, path: &str) -> Result<Option<Data>> {
+        match self.in_namespace("")?.read(path).await {
+            Err(error) if error.status == Some(403) && !self.namespace.is_empty() => Ok(None),
+            result => result,
         }
     }
 
@@ -48,12 +104,7 @@ impl Target {
 
     /// Returns the details that the listing of a path has for each name.
     pub async fn key_info(&self, path: &str) -> Result<Fields> {
-        let Some(data) = self.http.get(path, "?list=true").await? else {
-            return Ok(Fields::new());
-        };
-
-        let listing: Value = data.parse()?;
-        Ok(listing["key_info"].as_object().cloned().unwrap_or_default())
+        self.http.key_info(path).await
     }
 
     /// Returns the `entity` or `group` with a name or an alias. The request is a POST, but only

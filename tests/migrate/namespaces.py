@@ -68,19 +68,34 @@ def check_quota(source: DevServer, migrate: Migrate) -> None:
     assert report.document["verified"], report.document
 
 
-def check_inherited_mfa(source: DevServer, migrate: Migrate) -> None:
+def check_inherited_mfa(source: DevServer, target: DevServer, migrate: Migrate) -> None:
     source.call("POST", "org/sys/auth/userpass", {"type": "userpass"})
     method = source.call("POST", "org/identity/mfa/method/totp", {"issuer": "Example"})["data"]["method_id"]
     enforcement = {"mfa_method_ids": [method], "auth_method_types": ["userpass"]}
     source.call("POST", "org/identity/mfa/login-enforcement/people", enforcement)
 
     report = migrate.run()
-    assert report.paths("different_access", "people") == {"The namespace org"}, report.document
-    assert not report.document["verified"]
+    assert report.document["verified"], report.document
+    target.call("POST", "auth/userpass/users/ann", {"password": "pw"})
+    assert needs_code(target)
 
+    # The namespace's own token cannot read the enforcements above it.
     migrate.environment["VAULT_TOKEN"] = create_reader(source, f"{NAMESPACE}/")
-    report = migrate.run()
-    assert report.paths("different_access", "unknown") == {"The root namespace", "The namespace org"}, report.document
+    source.call("POST", f"{NAMESPACE}/auth/userpass/users/bob", {"password": "pw"})
+    report = migrate.run("-prune", status=2)
+    assert report.paths("failed", "namespace org/") == {"The check of login MFA"}, report.document
+    assert target.request("GET", "auth/userpass/users/bob")[0] == 404
+
+    source.call("POST", f"{NAMESPACE}/identity/mfa/login-enforcement/own", enforcement)
+    report = migrate.run("-prune", "-allow-missing-mfa")
+    assert not report.document["verified"]
+    assert target.request("GET", "auth/userpass/users/bob")[0] == 200
+    assert target.request("GET", "identity/mfa/login-enforcement/own")[0] == 200
+    assert report.document["pruned"] == 0, report.document
+
+
+def needs_code(server: DevServer) -> bool:
+    return bool(server.call("POST", "auth/userpass/login/ann", {"password": "pw"})["auth"]["mfa_requirement"])
 
 
 def create_reader(source: DevServer, prefix: str) -> str:
@@ -108,7 +123,7 @@ def main(binary: str, source_binary: str) -> None:
         check_denial(source, target, migrate)
         check_memberships(source, migrate)
         check_quota(source, migrate)
-        check_inherited_mfa(source, migrate)
+        check_inherited_mfa(source, target, migrate)
 
     print("ok   openbao: one namespace")
 

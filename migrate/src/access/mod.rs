@@ -3,61 +3,26 @@
 //! Asking a server for capabilities takes a token, and creating one would write to the source. So
 //! both servers' policies, roles and identities are read again and evaluated here. Nothing that the
 //! copy has computed, such as its rewritten policies or its map of IDs, is used, except for the IDs
-//! of MFA methods.
+//! of MFA methods and of skipped namespaces. Groups of other namespaces are compared in the form of
+//! their local equivalents.
 
 mod capabilities;
 mod paths;
 mod snapshot;
+mod tree;
 
 use std::collections::{BTreeSet, HashMap};
 
 use tenure_access_model::{Alias, AliasOwners, Entity, Profile, Subject, alias_owners};
 use tenure_core::policy::NameRoute;
 
+pub(crate) use self::tree::compare;
 use self::{
     capabilities::{Comparer, Difference},
     paths::IdPairs,
     snapshot::Snapshot,
 };
-use crate::{
-    error::Result,
-    id_map::possible_ids,
-    identity::owner_path,
-    mfa::method_ids,
-    migration::Migration,
-    mounts::Mount,
-    report::{Kind, Level, Outcome},
-    server::Server,
-};
-
-/// Reports each difference in access. Objects that have failed are already in the report.
-pub(crate) async fn compare(migration: &Migration, mounts: &[Mount]) {
-    if migration.fatal_error().is_some() {
-        return;
-    }
-
-    let mut ids = IdPairs::default();
-    let mut has_changes = false;
-    migration.visit_seen(|name, kind, outcome| match kind {
-        Kind::Secrets | Kind::Keys => ids.in_use.extend(possible_ids(name).map(str::to_owned)),
-        _ => has_changes |= outcome.is_some_and(Outcome::is_write),
-    });
-
-    // In a dry run, only the rehearsal has the objects that would be written.
-    let rehearsal = migration.rehearsal.as_deref().filter(|_| has_changes);
-    let target = Server::Target(&rehearsal.unwrap_or(migration).target);
-    for (old, new) in method_ids(rehearsal.unwrap_or(migration)) {
-        ids.insert(&old, &new);
-    }
-
-    let compare = async {
-        let source = Snapshot::read(migration, Server::Source(&migration.source), mounts).await?;
-        let target = Snapshot::read(migration, target, mounts).await?;
-        Comparison::new(migration, mounts, &source, &target, ids).run();
-        Result::Ok(())
-    };
-    migration.step("The comparison of access", compare).await;
-}
+use crate::{identity::owner_path, migration::Migration, mounts::Mount, report::Level};
 
 fn name_routes(mounts: &[Mount]) -> Vec<NameRoute> {
     let methods = mounts
@@ -82,7 +47,7 @@ struct Comparison<'a> {
     mounts: &'a [Mount],
     source: &'a Snapshot,
     target: &'a Snapshot,
-    ids: IdPairs,
+    ids: &'a IdPairs,
     /// The paths with case-insensitive names.
     names: Vec<NameRoute>,
     /// The entity that each login finds in Tenure.
@@ -100,7 +65,7 @@ impl<'a> Comparison<'a> {
         mounts: &'a [Mount],
         source: &'a Snapshot,
         target: &'a Snapshot,
-        ids: IdPairs,
+        ids: &'a IdPairs,
     ) -> Self {
         let logins = alias_owners(target.methods.values(), target.directory.entity_profiles());
         let roles = HashMap::new();
@@ -125,26 +90,27 @@ impl<'a> Comparison<'a> {
             }
         }
 
-        this.pair_ids();
         this
     }
 
     /// Pairs auth methods by path, entities and groups by name, and aliases as a login does.
-    fn pair_ids(&mut self) {
+    fn pair_ids(&self, ids: &mut IdPairs) {
         let source = self.source;
         let target = self.target;
 
         for (path, method) in &source.methods {
             if let Some(copy) = target.methods.get(path) {
-                self.ids.insert(&method.accessor, &copy.accessor);
+                ids.insert(&method.accessor, &copy.accessor);
             }
         }
 
-        self.pair_by_name(
+        Self::pair_by_name(
+            ids,
             source.directory.entity_profiles(),
             target.directory.entity_profiles(),
         );
-        self.pair_by_name(
+        Self::pair_by_name(
+            ids,
             source.directory.group_profiles(),
             target.directory.group_profiles(),
         );
@@ -157,23 +123,23 @@ impl<'a> Comparison<'a> {
             if let Some(method) = source.method_of(alias)
                 && let Some((_, copy)) = self.find_login(method, alias)
             {
-                self.ids.insert(&alias.details.id, &copy.details.id);
+                ids.insert(&alias.details.id, &copy.details.id);
             }
         }
 
         for group in source.directory.group_profiles() {
             if let Some(alias) = group.aliases.first()
-                && let Some(group) = self.ids.target_id(&group.id)
-                && let Some(accessor) = self.ids.target_id(&alias.accessor)
+                && let Some(group) = ids.target_id(&group.id)
+                && let Some(accessor) = ids.target_id(&alias.accessor)
                 && let Some(copy) = target.directory.group_alias(group, accessor)
             {
-                self.ids.insert(&alias.details.id, &copy.details.id);
+                ids.insert(&alias.details.id, &copy.details.id);
             }
         }
     }
 
     fn pair_by_name(
-        &mut self,
+        ids: &mut IdPairs,
         originals: impl Iterator<Item = &'a Profile>,
         copies: impl Iterator<Item = &'a Profile>,
     ) {
@@ -183,7 +149,7 @@ impl<'a> Comparison<'a> {
 
         for original in originals {
             if let Some(id) = by_name.get(&original.name.to_lowercase()) {
-                self.ids.insert(&original.id, id);
+                ids.insert(&original.id, id);
             }
         }
     }
@@ -264,7 +230,7 @@ impl<'a> Comparison<'a> {
     fn comparer<'s>(&'s self, subjects: [Option<Subject<'s>>; 2]) -> Comparer<'s> {
         Comparer {
             servers: [self.source, self.target],
-            ids: &self.ids,
+            ids: self.ids,
             names: &self.names,
             subjects,
             is_same: HashMap::new(),

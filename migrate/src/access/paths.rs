@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::id_map::possible_ids;
+use crate::id_map::{is_id_directory, possible_ids};
 
 /// The IDs and accessors of the objects that both servers have.
 #[derive(Default)]
@@ -41,7 +41,9 @@ impl IdPairs {
 
 /// Returns whether an ID in this path names an entity, a group or a mount, rather than stored data.
 pub(super) fn names_identity(path: &str) -> bool {
-    path.starts_with("identity/") || path.starts_with("sys/")
+    let mut directories = path.match_indices('/').map(|(slash, _)| &path[..=slash]);
+
+    path.starts_with("identity/") || path.starts_with("sys/") || directories.any(is_id_directory)
 }
 
 fn replace(path: &str, ids: &HashMap<String, String>) -> String {

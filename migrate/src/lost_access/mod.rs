@@ -24,6 +24,7 @@ pub(crate) struct Loss {
 }
 
 /// The source's mounts that have stricter routes. Each path ends in a slash.
+#[derive(Default)]
 pub(crate) struct MountPaths<'a> {
     /// The auth methods, without `auth/`.
     pub auth: Vec<&'a str>,

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use tenure_access_model::{Enforcement, Profile};
 
 use super::{
-    EnforcementPair, LoginMfa, coverage::Coverage, hold, methods, retention, view::TargetView,
+    EnforcementPair, LoginMfa, coverage::Coverage, hold, inheritance, methods, retention,
+    view::TargetView,
 };
 use crate::{
     error::Result,
@@ -35,12 +36,15 @@ pub(super) async fn copy(
             return Ok(hold::skip_reserved(migration, path));
         }
 
+        let current = server.read_enforcement(path).await?;
+        let dropped_types = &current.types - &enforcement.original.types;
         let translator = Translator {
             mfa,
             view,
             enforcement,
             coverage: mfa.coverage(enforcement),
-            current: server.read_enforcement(path).await?,
+            retained_types: inheritance::types_in_use(migration, &dropped_types).await?,
+            current,
         };
         let Some(copy) = translator.translate() else {
             return Ok(Outcome::Skipped);
@@ -70,6 +74,8 @@ struct Translator<'a> {
     coverage: Coverage<'a>,
     /// Tenure's enforcement before the write.
     current: Enforcement,
+    /// The types that the source has dropped, and that still protect logins in descendants.
+    retained_types: BTreeSet<String>,
 }
 
 impl Translator<'_> {
@@ -90,7 +96,7 @@ impl Translator<'_> {
         }
 
         self.not_copied(
-            "None of its targets exists in Tenure.",
+            "None of its targets exists in Tenure in its own namespace.",
             "If you copy or replace one of them, run the migration again.",
         );
         None
@@ -98,10 +104,8 @@ impl Translator<'_> {
 
     fn methods(&self) -> Option<BTreeSet<String>> {
         let ids = &self.enforcement.original.methods;
-        let copied: BTreeSet<String> = ids
-            .iter()
-            .filter_map(|id| self.view.translate(id))
-            .collect();
+        let methods = self.mfa.migration.methods.borrow();
+        let copied: BTreeSet<String> = ids.iter().filter_map(|id| methods.get(id)).collect();
 
         if copied.is_empty() {
             self.not_copied(
@@ -112,7 +116,7 @@ impl Translator<'_> {
             return None;
         }
 
-        for id in ids.iter().filter(|id| self.view.translate(id).is_none()) {
+        for id in ids.iter().filter(|id| methods.get(id).is_none()) {
             self.mfa.migration.differs(
                 &self.enforcement.path,
                 &format!("It accepts only its copied TOTP methods, and not the method {id}."),
@@ -136,7 +140,18 @@ impl Translator<'_> {
             self.report_omitted(&format!("the auth type {name}"));
         }
 
-        supported
+        for name in &self.retained_types {
+            self.mfa.migration.differs(
+                &self.enforcement.path,
+                &format!(
+                    "It still covers the auth type {name}, because a descendant namespace has such \
+                     an auth method that this run does not copy."
+                ),
+                "If those logins no longer need MFA, remove the type from the enforcement in Tenure.",
+            );
+        }
+
+        &supported | &self.retained_types
     }
 
     /// `by_type` is the copy with only its types as targets.

@@ -58,10 +58,17 @@ fn report_entity(mfa: &LoginMfa<'_>, entity: &Profile, method: &str) {
         format!("method_id={method} entity_id={id}")
     };
 
+    let flag = match migration.target.namespace.trim_end_matches('/') {
+        "" => String::new(),
+        path => format!(" -namespace={path}"),
+    };
+
     migration.not_copied(
         &owner_path("entity", &entity.name),
         &format!("TOTP secrets cannot be read, so {person} must enroll again."),
-        &format!("Unless that is done, run `tenure write {METHODS}admin-generate {arguments}`."),
+        &format!(
+            "Unless that is done, run `tenure write{flag} {METHODS}admin-generate {arguments}`."
+        ),
     );
 }
 

@@ -167,7 +167,10 @@ fn fingerprints<'a>(mfa: &LoginMfa<'a>) -> Vec<(&'a Mount, Option<String>)> {
         .options
         .exclude
         .iter()
-        .filter(|path| path.trim_start_matches('/').starts_with("identity"))
+        .filter(|path| {
+            path.trim_start_matches('/')
+                .starts_with(&migration.full_name("identity"))
+        })
         .collect();
 
     let fingerprint = |mount: &Mount| {

@@ -1,5 +1,7 @@
 //! Copies TOTP methods. A copy is updated in place and never deleted, which keeps its enrollments.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 use tenure_core::cluster_version::RAISE_COMMAND;
 
@@ -9,12 +11,15 @@ use crate::{
     error::Result,
     leftovers::optional,
     migration::Migration,
+    namespaces,
     record::Record,
     report::{Kind, Outcome},
 };
 
 /// The start of the names of the state's entries for method IDs. Their `target` is the new ID.
-const ID_ENTRY: &str = "MFA method ";
+pub(crate) const ID_ENTRY: &str = "MFA method ";
+/// Like [`ID_ENTRY`], for a descendant's second copy of a method.
+const SECOND_ID_ENTRY: &str = "Inherited MFA method ";
 const ATTEMPTS: &str = "max_validation_attempts";
 const DEFAULT_ATTEMPTS: u64 = 5;
 const SETTINGS: [&str; 8] = [
@@ -28,20 +33,40 @@ const SETTINGS: [&str; 8] = [
     "skew",
 ];
 
-pub(super) async fn copy(migration: &Migration) {
-    // Enforcements and policies keep referring to a copy even if this run skips it.
-    for (old_id, new_id) in method_ids(migration) {
-        migration.ids.borrow_mut().insert(&old_id, Some(&new_id));
+/// A method to copy.
+struct Listed {
+    id: String,
+    /// Whether an ancestor has the main copy. Tenure's enforcements cannot use that one.
+    is_second_copy: bool,
+    /// Whether it is an ancestor's, and another method has its name.
+    is_shadowed: bool,
+}
+
+/// Copies a namespace's methods, and the inherited ones among `used`. The selected namespace gets
+/// all that it inherits.
+pub(super) async fn copy(migration: &Migration, used: &BTreeSet<String>) {
+    // Enforcements keep referring to a copy even if this run skips it.
+    for prefix in [ID_ENTRY, SECOND_ID_ENTRY] {
+        for (name, entry) in migration.state.under(prefix) {
+            let old_id = name.trim_start_matches(prefix);
+            migration
+                .methods
+                .borrow_mut()
+                .insert(old_id, Some(&entry.target));
+        }
     }
 
-    // Earlier copies go first, because a new method may have taken the name of one.
-    let mut ids = list(migration).await;
-    ids.sort_by_key(|id| !migration.ids.borrow().contains(id));
+    // If an enforcement needs a method that cannot be listed, its logins are withheld.
+    let listing = async { optional(migration, METHODS, list(migration, used).await) };
+    let mut methods = migration.step(METHODS, listing).await.unwrap_or_default();
 
-    for id in ids {
-        let path = format!("{METHODS}{id}");
+    // Earlier copies go first, because a new method may have taken the name of one.
+    methods.sort_by_key(|method| !migration.methods.borrow().contains(&method.id));
+
+    for method in methods {
+        let path = format!("{METHODS}{}", method.id);
         migration
-            .copy(Kind::Settings, &path, copy_one(migration, &path, &id))
+            .copy(Kind::Settings, &path, copy_one(migration, &path, &method))
             .await;
     }
 }
@@ -52,11 +77,41 @@ pub(crate) fn method_ids(migration: &Migration) -> impl Iterator<Item = (String,
     entries.map(|(name, entry)| (name.trim_start_matches(ID_ENTRY).to_owned(), entry.target))
 }
 
-async fn list(migration: &Migration) -> Vec<String> {
-    // If an enforcement needs a method that cannot be listed, its logins are withheld.
-    let list = async { optional(migration, METHODS, migration.source.list(METHODS).await) };
+async fn list(migration: &Migration, used: &BTreeSet<String>) -> Result<Vec<Listed>> {
+    let source = &migration.source;
+    let mut ids = source.list(METHODS).await?;
+    let mut details = Fields::new();
+    let mut inherited = Vec::new();
 
-    migration.step(METHODS, list).await.unwrap_or_default()
+    // A namespace also lists its ancestors' methods.
+    if let Some(parent) = namespaces::parent(&source.namespace).filter(|_| !ids.is_empty()) {
+        details = source.key_info(METHODS).await?;
+        inherited = match source.in_namespace(parent)?.list(METHODS).await {
+            Err(error) if error.status == Some(403) && migration.is_top() => details
+                .iter()
+                .filter(|(_, method)| method["namespace_path"] != source.namespace)
+                .map(|(id, _)| id.clone())
+                .collect(),
+            listing => listing?,
+        };
+    }
+
+    ids.retain(|id| migration.is_top() || !inherited.contains(id) || used.contains(id));
+    details.retain(|id, _| ids.contains(id));
+
+    let methods = ids.into_iter().map(|id| {
+        let name = details.get(&id).map(|method| &method["name"]);
+        let namesakes = details
+            .values()
+            .filter(|other| Some(&other["name"]) == name);
+
+        Listed {
+            is_second_copy: inherited.contains(&id) && !migration.is_top(),
+            is_shadowed: inherited.contains(&id) && namesakes.count() > 1,
+            id,
+        }
+    });
+    Ok(methods.collect())
 }
 
 /// Reports that an MFA object is skipped, because Tenure's cluster version is too low.
@@ -69,11 +124,14 @@ pub(super) fn skip_for_version(migration: &Migration, path: &str) -> Outcome {
     Outcome::Skipped
 }
 
-/// Returns the ID of Tenure's method with this name.
+/// Returns the ID of Tenure's method with this name, unless it is an ancestor's.
 pub(super) async fn find(migration: &Migration, name: &str) -> Result<Option<String>> {
     let methods = migration.target.key_info(METHODS).await?;
     let found = methods
         .into_iter()
+        .filter(|(_, method)| {
+            method["namespace_path"].as_str().unwrap_or_default() == migration.target.namespace
+        })
         .find(|(_, method)| method["name"] == name);
 
     Ok(found.map(|(id, _)| id))
@@ -81,7 +139,7 @@ pub(super) async fn find(migration: &Migration, name: &str) -> Result<Option<Str
 
 /// Returns the ID of a method's earlier copy, or else of the method with its name.
 async fn find_copy(migration: &Migration, old_id: &str, name: &str) -> Result<Option<String>> {
-    let known = migration.ids.borrow().get(old_id);
+    let known = migration.methods.borrow().get(old_id);
     if let Some(id) = known
         && migration
             .target
@@ -95,17 +153,18 @@ async fn find_copy(migration: &Migration, old_id: &str, name: &str) -> Result<Op
     find(migration, name).await
 }
 
-async fn copy_one(migration: &Migration, path: &str, old_id: &str) -> Result<Outcome> {
+async fn copy_one(migration: &Migration, path: &str, method: &Listed) -> Result<Outcome> {
     if !migration.target.supports_mfa {
         return Ok(skip_for_version(migration, path));
     }
 
-    let fields = adapt(
-        migration,
-        path,
-        old_id,
-        migration.source.fields(path).await?,
-    );
+    let old_id = method.id.as_str();
+    let mut original = migration.source.fields(path).await?;
+    if method.is_shadowed {
+        original.remove("name");
+    }
+
+    let fields = adapt(migration, path, old_id, original);
     let name = text(&fields, "method_name");
     if name == hold::NAME {
         return Ok(hold::skip_reserved(migration, path));
@@ -127,9 +186,26 @@ async fn copy_one(migration: &Migration, path: &str, old_id: &str) -> Result<Out
 
     // In a dry run, the source ID is a placeholder for the ID that Tenure would assign.
     let new_id = id.as_deref().or(outcome.is_write().then_some(old_id));
-    migration.ids.borrow_mut().insert(old_id, new_id);
+    migration.methods.borrow_mut().insert(old_id, new_id);
 
-    let id_entry = format!("{ID_ENTRY}{old_id}");
+    let id_entry = if method.is_second_copy {
+        migration
+            .run
+            .split_methods
+            .borrow_mut()
+            .insert(old_id.to_owned());
+        migration.differs(
+            path,
+            "It is a separate copy of an ancestor's method, because an enforcement can use only \
+             the methods of its own namespace.",
+            "Enroll the users in each copy that their logins require.",
+        );
+        format!("{SECOND_ID_ENTRY}{old_id}")
+    } else {
+        migration.ids.borrow_mut().insert(old_id, new_id);
+        format!("{ID_ENTRY}{old_id}")
+    };
+
     match id {
         Some(id) => migration.remember(&id_entry, "", &id, None)?,
         None => migration.state.set(&id_entry, None)?,

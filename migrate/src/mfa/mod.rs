@@ -8,6 +8,7 @@ mod coverage;
 mod enforcements;
 mod enrollment;
 mod hold;
+mod inheritance;
 mod methods;
 mod retention;
 mod view;
@@ -17,7 +18,10 @@ use std::collections::{BTreeSet, HashMap};
 use tenure_access_model::{Directory, Enforcement};
 
 use self::{coverage::Coverage, view::TargetView};
-pub(crate) use self::{methods::method_ids, retention::covers_retained_mount};
+pub(crate) use self::{
+    methods::{ID_ENTRY, method_ids},
+    retention::covers_retained_mount,
+};
 use crate::{
     compare::Fields,
     dependencies,
@@ -40,6 +44,7 @@ const REMEDY: &str = "Copy the enforcement with its groups, entities and aliases
 
 /// One of the source's login enforcements, and its copy.
 struct EnforcementPair {
+    /// For an ancestor's enforcement, a slash and its name in the report.
     path: String,
     /// The source's response, whose fingerprint is in the state file.
     fields: Fields,
@@ -48,7 +53,13 @@ struct EnforcementPair {
     copy: Enforcement,
 }
 
-/// The MFA stages of one run. Call its methods in the order of their definitions.
+impl EnforcementPair {
+    fn is_inherited(&self) -> bool {
+        self.path.starts_with('/')
+    }
+}
+
+/// The MFA stages of one namespace. Call its methods in the order of their definitions.
 pub(crate) struct LoginMfa<'a> {
     migration: &'a Migration,
     /// The source's auth methods that have logins.
@@ -64,7 +75,11 @@ pub(crate) struct LoginMfa<'a> {
 
 impl<'a> LoginMfa<'a> {
     /// Reads the enforcements, suspends the logins whose coverage will change, and copies the methods.
-    pub async fn begin(migration: &'a Migration, mounts: &'a [Mount]) -> Self {
+    pub async fn begin(
+        migration: &'a Migration,
+        mounts: &'a [Mount],
+        parent: Option<&Self>,
+    ) -> Self {
         let has_logins = |mount: &&Mount| mount.is_auth() && mount.backend != "token";
         let mut this = Self {
             migration,
@@ -75,8 +90,13 @@ impl<'a> LoginMfa<'a> {
             withheld: BTreeSet::new(),
         };
 
-        if let Err((subject, error)) = this.read_source().await {
+        if let Err((subject, error)) = this.read_source(parent).await {
             this.fail_closed(subject, error).await;
+        } else {
+            let gaps = migration.source.overlay.borrow().mfa_gaps.clone();
+            for (subject, error) in gaps {
+                this.report_unknown(&subject, error).await;
+            }
         }
 
         if let Some(view) = this.read_target().await {
@@ -86,17 +106,26 @@ impl<'a> LoginMfa<'a> {
             }
         }
 
-        methods::copy(migration).await;
+        if migration.mfa_blocker.borrow().is_none() {
+            let ids = migration.ids.borrow();
+            let copies = mounts.iter().filter_map(|mount| ids.get(&mount.accessor));
+            migration.run.checked_accessors.borrow_mut().extend(copies);
+        }
+
+        let own = this.enforcements.iter().filter(|one| !one.is_inherited());
+        let used = own.flat_map(|one| one.original.methods.clone()).collect();
+        methods::copy(migration, &used).await;
         this
     }
 
     /// Copies the enforcements. Returns the entities to disable, by their IDs on the source.
-    pub async fn copy_enforcements(&mut self) -> HashMap<String, Error> {
+    pub async fn copy_enforcements(&mut self, parent: Option<&Self>) -> HashMap<String, Error> {
+        inheritance::inherit(self, parent);
         let view = self.read_target().await;
 
         if let Some(view) = &view {
             let mut all = std::mem::take(&mut self.enforcements);
-            for enforcement in &mut all {
+            for enforcement in all.iter_mut().filter(|one| !one.is_inherited()) {
                 enforcement.copy = enforcements::copy(self, view, enforcement).await;
 
                 let settle = async { retention::settle_members(self, view, enforcement) };
@@ -146,15 +175,19 @@ impl<'a> LoginMfa<'a> {
     }
 
     /// Reads the source regardless of `-exclude`, which waives nothing. An error names its subject.
-    async fn read_source(&mut self) -> std::result::Result<(), (&'static str, Error)> {
+    async fn read_source(
+        &mut self,
+        parent: Option<&Self>,
+    ) -> std::result::Result<(), (&'static str, Error)> {
         let migration = self.migration;
         if migration.is_stopped() {
             return Ok(());
         }
 
-        self.enforcements = read_enforcements(migration)
+        self.enforcements = read_pairs(migration)
             .await
             .map_err(|error| ("the source's identity/mfa/login-enforcement/", error))?;
+        inheritance::inherit(self, parent);
         if self.enforcements.is_empty() {
             return Ok(());
         }
@@ -241,6 +274,7 @@ impl<'a> LoginMfa<'a> {
     fn report_gap(&self, enforcement: &EnforcementPair, mount: &str) -> Option<Error> {
         let migration = self.migration;
         let path = &enforcement.path;
+        let mount = migration.full_name(mount);
 
         // A rehearsal validates every object.
         if migration.options.allow_missing_mfa || migration.is_rehearsal {
@@ -258,15 +292,22 @@ impl<'a> LoginMfa<'a> {
         migration.note_even_if_excluded(Level::Failed, path, &problem, REMEDY);
 
         Some(Error::rejection(
-            format!("It is withheld, because a login could skip the MFA of {path}."),
+            format!(
+                "It is withheld, because a login could skip the MFA of {}.",
+                migration.full_name(path)
+            ),
             REMEDY,
         ))
     }
 
-    /// Reports that `subject` is unreadable, and withholds every new login unless that is waived.
+    /// Like [`Self::report_unknown`], if no enforcement can be copied without `subject`.
     async fn fail_closed(&mut self, subject: &str, error: Error) {
         self.enforcements.clear();
+        self.report_unknown(subject, error).await;
+    }
 
+    /// Reports that `subject` is unreadable, and withholds every new login unless that is waived.
+    async fn report_unknown(&mut self, subject: &str, error: Error) {
         let migration = self.migration;
         let problem = format!(
             "It is unknown which logins need MFA, because {subject} cannot be read. {}",
@@ -279,8 +320,10 @@ impl<'a> LoginMfa<'a> {
             return;
         }
 
-        let remedy = "Give the token read and list access under identity/, or fix the server, and \
-            run the migration again. To copy the logins regardless, use -allow-missing-mfa.";
+        self.enforcements.clear();
+        let remedy = "Give the token read and list access under identity/, also in the parent \
+            namespaces, or fix the server, and run the migration again. To copy the logins \
+            regardless, use -allow-missing-mfa.";
         let failure = Error {
             is_fatal: error.is_fatal,
             ..Error::new(problem, remedy)
@@ -293,28 +336,31 @@ impl<'a> LoginMfa<'a> {
     }
 }
 
-/// Returns the names of a source's login enforcements.
-pub(crate) async fn list_enforcements(source: &Source) -> Result<Vec<String>> {
-    match source.list(ENFORCEMENTS).await {
+/// Returns the login enforcements of one of the source's namespaces, each with its name.
+pub(crate) async fn read_enforcements(source: &Source) -> Result<Vec<(String, Fields)>> {
+    let names = match source.list(ENFORCEMENTS).await {
         // The source has no MFA API.
-        Err(error) if matches!(error.status, Some(405 | 501)) => Ok(Vec::new()),
-        names => names,
-    }
-}
+        Err(error) if matches!(error.status, Some(405 | 501)) => Vec::new(),
+        names => names?,
+    };
 
-async fn read_enforcements(migration: &Migration) -> Result<Vec<EnforcementPair>> {
     let mut enforcements = Vec::new();
-    for name in list_enforcements(&migration.source).await? {
-        let path = format!("{ENFORCEMENTS}{name}");
-        let fields = migration.source.fields(&path).await?;
-
-        enforcements.push(EnforcementPair {
-            original: Enforcement::from_response(&fields),
-            copy: Enforcement::default(),
-            fields,
-            path,
-        });
+    for name in names {
+        let fields = source.fields(&format!("{ENFORCEMENTS}{name}")).await?;
+        enforcements.push((name, fields));
     }
 
     Ok(enforcements)
+}
+
+async fn read_pairs(migration: &Migration) -> Result<Vec<EnforcementPair>> {
+    let enforcements = read_enforcements(&migration.source).await?.into_iter();
+    let pairs = enforcements.map(|(name, fields)| EnforcementPair {
+        path: format!("{ENFORCEMENTS}{name}"),
+        original: Enforcement::from_response(&fields),
+        copy: Enforcement::default(),
+        fields,
+    });
+
+    Ok(pairs.collect())
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use tenure_access_model::Enforcement;
 
 use super::{
-    EnforcementPair, LoginMfa,
+    EnforcementPair, LoginMfa, inheritance,
     view::{TargetView, read_mounts},
 };
 use crate::{
@@ -28,7 +28,11 @@ pub(crate) async fn covers_retained_mount(
     }
 
     let copy = Enforcement::from_response(copy);
-    if mounts.values().any(|mount| copy.covers_method(mount)) {
+    if mounts.values().any(|mount| copy.covers_method(mount))
+        || !inheritance::types_in_use(migration, &copy.types)
+            .await?
+            .is_empty()
+    {
         return Ok(true);
     }
 

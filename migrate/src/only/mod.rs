@@ -1,9 +1,9 @@
-//! `-only`: copies selected kv secrets, and the mounts that Tenure lacks for them.
+//! `-only`: copies selected kv secrets, and the mounts and namespaces that Tenure lacks for them.
 
 mod mount;
 mod selection;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use self::selection::Selection;
 use crate::{
@@ -11,7 +11,8 @@ use crate::{
     http::check_path,
     kv,
     migration::{Migration, Options},
-    mounts,
+    mounts::{self, Mount},
+    namespaces::Tree,
     report::{Level, Outcome},
 };
 
@@ -34,18 +35,80 @@ pub(crate) fn check_options(options: &Options) -> Result<(), SetupError> {
     Ok(())
 }
 
+/// The selected secrets of one namespace, and the mounts on both servers.
+struct Selected {
+    selections: Vec<Selection>,
+    sources: Vec<Mount>,
+    targets: Vec<Mount>,
+}
+
 /// Copies the selected secrets. Writes nothing unless every path is valid on both servers.
-pub(crate) async fn copy(migration: &Migration) {
-    let read = mounts::read_tables(migration, "sys/mounts", "");
-    let Some((mut sources, targets)) = migration.step(mounts::LIST_STEP, read).await else {
+pub(crate) async fn copy(tree: &mut Tree) {
+    // A path in a namespace that has failed would seem to be in no mount.
+    if has_failed(tree) {
         return;
-    };
+    }
+
+    let mut selected = HashMap::new();
+    for migration in tree.iter() {
+        if let Some(found) = select(&tree.top, migration).await {
+            selected.insert(migration.namespace.clone(), found);
+        }
+    }
+
+    // After a failure, some paths may not have been visited.
+    if !has_failed(tree) {
+        check_exclusions(&tree.top).await;
+    }
+    if has_failed(tree) {
+        return;
+    }
+
+    tree.create().await;
+    for migration in tree.iter() {
+        if let Some(found) = selected.remove(&migration.namespace) {
+            copy_selected(migration, found).await;
+        }
+    }
+}
+
+/// Splits a path into its namespace and the rest, which is empty if it names the namespace.
+fn locate<'a>(top: &Migration, path: &'a str) -> (String, &'a str) {
+    let directory = format!("{path}/");
+    let (namespace, _) = top.split_path(&directory);
+
+    (
+        namespace.to_owned(),
+        path.get(namespace.len()..).unwrap_or_default(),
+    )
+}
+
+fn has_failed(tree: &Tree) -> bool {
+    tree.iter().any(|one| one.failure_under("").is_some())
+}
+
+/// Finds and validates the paths that are in this namespace, if there are any.
+async fn select(top: &Migration, migration: &Migration) -> Option<Selected> {
+    let paths: Vec<&str> = top
+        .options
+        .only
+        .iter()
+        .map(|path| locate(top, path.trim_start_matches('/')))
+        .filter(|(namespace, _)| *namespace == migration.namespace)
+        .map(|(_, path)| path)
+        .collect();
+    if paths.is_empty() {
+        return None;
+    }
+
+    let (mut sources, targets) = migration
+        .step(mounts::LIST_STEP, read_mounts(migration))
+        .await?;
 
     let mut selections: Vec<Selection> = Vec::new();
-    for path in &migration.options.only {
-        let path = path.trim_start_matches('/');
+    for path in paths {
         let find = Selection::find(migration, &sources, path);
-        selections.extend(migration.step(&step_name(path), find).await);
+        selections.extend(migration.step(&step_name(migration, path), find).await);
     }
 
     sources.retain(|source| selections.iter().any(|one| one.mount == source.path));
@@ -54,10 +117,28 @@ pub(crate) async fn copy(migration: &Migration) {
         migration.step(&source.path, check).await;
     }
 
-    check_exclusions(migration).await;
-    if migration.failure_under("").is_some() {
-        return;
+    Some(Selected {
+        selections,
+        sources,
+        targets,
+    })
+}
+
+async fn read_mounts(migration: &Migration) -> Result<(Vec<Mount>, Vec<Mount>), Error> {
+    if migration.is_missing {
+        let table = migration.source.read("sys/mounts").await?;
+        Ok((mounts::parse_table(table, "")?, Vec::new()))
+    } else {
+        mounts::read_tables(migration, "sys/mounts", "").await
     }
+}
+
+async fn copy_selected(migration: &Migration, selected: Selected) {
+    let Selected {
+        selections,
+        mut sources,
+        targets,
+    } = selected;
 
     for source in &mut sources {
         let name = source.path.clone();
@@ -74,14 +155,9 @@ pub(crate) async fn copy(migration: &Migration) {
 
 /// Fails each exclusion that skipped no secret. A mistyped one would copy what it should keep out.
 async fn check_exclusions(migration: &Migration) {
-    // After a failure, some paths may not have been visited.
-    if migration.failure_under("").is_some() {
-        return;
-    }
-
     // The steps for a mount's settings have not run yet.
     let unused = migration.unused_exclusions().into_iter();
-    for path in unused.filter(|path| !path.starts_with("sys/mounts")) {
+    for path in unused.filter(|path| !migration.split_path(path).1.starts_with("sys/mounts")) {
         let error = Error::new(
             "The path matches none of the secrets that -only selects.",
             "Write it as for `tenure kv get`, without data/ or wildcards, or omit it.",
@@ -92,8 +168,8 @@ async fn check_exclusions(migration: &Migration) {
 }
 
 /// Returns the report's name for an argument. It is not a path, so `-exclude` cannot skip it.
-fn step_name(path: &str) -> String {
-    format!("-only={path}")
+fn step_name(migration: &Migration, path: &str) -> String {
+    format!("/-only={}{path}", migration.namespace)
 }
 
 /// Returns each selected secret of a mount once, even if the selections overlap.
@@ -127,7 +203,7 @@ fn report_unfulfilled(migration: &Migration, selections: &[Selection]) {
         if skipped.contains(&selection.path) || are_all_skipped && !selection.secrets.is_empty() {
             migration.note(
                 Level::Failed,
-                &step_name(&selection.path),
+                &step_name(migration, &selection.path),
                 "The requested secrets were skipped.",
                 "See the other findings for this path.",
             );

@@ -19,6 +19,13 @@ pub(super) struct Selection {
 impl Selection {
     /// Reads the selection from the source, without listing anything outside it.
     pub async fn find(migration: &Migration, mounts: &[Mount], path: &str) -> Result<Self> {
+        if path.is_empty() {
+            return Err(Error::new(
+                "The path is a namespace, and -only copies only kv data.",
+                "Name each kv mount in it. The namespace is created if Tenure lacks it.",
+            ));
+        }
+
         let name = format!("{}/", path.trim_end_matches('/'));
         let found = mounts
             .iter()
@@ -27,7 +34,8 @@ impl Selection {
         let Some((mount, directory)) = found else {
             return Err(Error::new(
                 "The path is not in a kv mount of the source.",
-                "-only copies only kv data. Name a secret, directory or mount by its path on the source.",
+                "-only copies only kv data. Name a secret, directory or mount by its path on the \
+                 source. For a path in a namespace, the token must be able to list sys/namespaces.",
             ));
         };
 

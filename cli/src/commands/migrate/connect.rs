@@ -2,7 +2,7 @@
 
 use clap::Args;
 use tenure_client::Secret;
-use tenure_migrate::Clusters;
+use tenure_migrate::{Clusters, Namespaces};
 use tenure_outbound::api_transport::ApiTransport;
 
 use crate::{
@@ -28,7 +28,7 @@ pub(super) struct SourceArgs {
     #[arg(long, value_name = "TOKEN")]
     source_token: Option<String>,
 
-    /// Namespace to copy. Environment: BAO_NAMESPACE or VAULT_NAMESPACE
+    /// Namespace to copy, with its descendants. Environment: BAO_NAMESPACE or VAULT_NAMESPACE
     #[arg(long, value_name = "PATH")]
     source_namespace: Option<String>,
 
@@ -60,7 +60,15 @@ pub(super) async fn connect(
     // Elsewhere the CLI falls back to the VAULT_ variables. Here that would write to the source.
     let source_env = context.env.with_prefixes(&["BAO_", "VAULT_"]);
     let target_env = context.env.with_prefixes(&["TENURE_"]);
-    target_env.require_root_namespace(&["TENURE_NAMESPACE"])?;
+
+    let has_target = connection.namespace.is_some() || target_env.setting("NAMESPACE").is_some();
+    let namespaces = Namespaces {
+        source: args
+            .source_namespace
+            .clone()
+            .or_else(|| source_env.setting("NAMESPACE")),
+        target: has_target.then_some(connection.namespace(&target_env)?),
+    };
 
     let address = args
         .source_address
@@ -85,13 +93,8 @@ pub(super) async fn connect(
     let token =
         token.ok_or_else(|| missing("token for the source", "VAULT_TOKEN or -source-token"))?;
 
-    let namespace = args
-        .source_namespace
-        .clone()
-        .or_else(|| source_env.setting("NAMESPACE"));
-    let namespace = namespace.as_deref().unwrap_or_default().trim_matches('/');
     let tls = args.tls(&source_env);
-    let source = transport("The source", &address, &tls, &token, namespace)?;
+    let source = transport("The source", &address, &tls, &token)?;
 
     let address = connection
         .address_from_flags()
@@ -99,9 +102,9 @@ pub(super) async fn connect(
     let address = address.as_deref().unwrap_or(DEFAULT_ADDRESS);
     let token = token_file::find_for_migration_target(&target_env, context.console)?;
     let token = token.ok_or_else(|| missing("token for Tenure", "TENURE_TOKEN"))?;
-    let target = transport("Tenure", address, &connection.tls(&target_env), &token, "")?;
+    let target = transport("Tenure", address, &connection.tls(&target_env), &token)?;
 
-    Ok(Clusters::connect(source, namespace, target).await?)
+    Ok(Clusters::connect(source, target, &namespaces).await?)
 }
 
 impl SourceArgs {
@@ -127,13 +130,11 @@ pub(super) fn transport(
     addresses: &str,
     tls: &TlsSettings,
     token: &Secret,
-    namespace: &str,
 ) -> Result<ApiTransport, Failure> {
     let invalid =
         |problem: String| Failure::local(format!("Error: {name} has invalid settings: {problem}"));
 
     let mut transport = tls.http_transport(name, addresses)?;
     transport.add_token(token.expose()).map_err(invalid)?;
-    transport.add_namespace(namespace).map_err(invalid)?;
     Ok(transport)
 }

@@ -26,6 +26,10 @@ The VAULT_ and BAO_ variables and ~/.vault-token apply only to the source. Tenur
 by the connection flags, the TENURE_ variables and ~/.tenure-token. A token helper also applies
 only to the source: with one, set TENURE_TOKEN.
 
+The source's namespace is copied with all its descendants. VAULT_NAMESPACE selects only that one.
+It goes to Tenure's root, or to the existing namespace that -namespace or TENURE_NAMESPACE selects.
+Paths in the report and in flags are relative to it, such as shop/secret/app.
+
 The report lists what failed, what cannot be copied, what behaves differently and whose access
 differs, each with a remedy. The exit code is 2 if anything failed, is in conflict, or has more
 access than on the source.
@@ -80,7 +84,7 @@ struct CopyArgs {
     overwrite_path: Vec<String>,
 
     /// Delete unchanged copies of objects that have since been deleted on the source, except
-    /// mounts, transit keys and MFA methods
+    /// namespaces, mounts, transit keys and MFA methods
     #[arg(long)]
     prune: bool,
 

@@ -45,7 +45,7 @@ impl TemporaryServer {
             .map_err(|error| failed(format!("{error}; check TMPDIR")))?;
 
         let tls = TlsSettings::default();
-        let transport = connect::transport("Tenure", &server.address, &tls, &server.token, "")?;
+        let transport = connect::transport("Tenure", &server.address, &tls, &server.token)?;
         migrator.rehearse(transport).await.map_err(failed)?;
         Ok(server)
     }

@@ -89,3 +89,27 @@ fn an_enrollment_in_tenure_does_not_count_as_an_edit_of_the_entity() {
     let disabled = target.run("tenure read -field=disabled identity/entity/name/ann");
     assert_eq!(disabled.trim(), "true");
 }
+
+#[test]
+fn each_side_takes_its_namespace_from_its_own_variable() {
+    let source = DevServer::start();
+    let target = DevServer::start();
+    source.run(
+        "tenure write -f sys/namespaces/admin
+         tenure write -f admin/sys/namespaces/shop
+         tenure write admin/shop/sys/mounts/kv type=kv
+         tenure write admin/shop/kv/a k=v",
+    );
+    target.run("tenure write -f sys/namespaces/corp");
+    let migrate = format!(
+        "VAULT_NAMESPACE=admin VAULT_TOKEN={ROOT_TOKEN} VAULT_ADDR={} tenure migrate",
+        source.address
+    );
+
+    target.run(&format!("TENURE_NAMESPACE=corp {migrate}"));
+    assert_eq!(target.run("tenure read -field=k corp/shop/kv/a"), "v");
+    target.run("! tenure read sys/namespaces/shop");
+
+    target.run(&migrate);
+    assert_eq!(target.run("tenure read -field=k shop/kv/a"), "v");
+}

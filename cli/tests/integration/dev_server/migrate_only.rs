@@ -344,3 +344,53 @@ fn a_selective_run_keeps_the_state_of_a_full_migration_valid() {
     assert_eq!(value(&target, "secret/app"), "three");
     assert_eq!(value(&target, "secret/app2"), "two");
 }
+
+#[test]
+fn a_secret_is_recovered_into_its_own_namespace() {
+    let server = DevServer::start();
+    server.run(
+        "tenure write -f sys/namespaces/team
+         tenure write team/sys/mounts/kv type=kv
+         tenure write team/kv/a k=first
+         tenure write team/kv/b k=second
+         tenure operator raft snapshot save backup.snap
+         tenure delete team/kv/a
+         tenure delete team/kv/b",
+    );
+    let migration = Migration::from_snapshot(&server);
+
+    migration.check("-source-namespace=team -only=kv/a", 1, "set both");
+    migration.check("-namespace=team -only=kv/a", 1, "set both");
+    migration.check("-only=team/kv/a", 0, "Success!");
+    migration.check(
+        "-source-namespace=team -namespace=team -only=kv/b",
+        0,
+        "Success!",
+    );
+
+    assert_eq!(server.run("tenure read -field=k team/kv/a"), "first");
+    assert_eq!(server.run("tenure read -field=k team/kv/b"), "second");
+}
+
+#[test]
+fn only_the_namespaces_of_valid_paths_are_created() {
+    let source = DevServer::start();
+    let target = DevServer::start();
+    source.run(
+        "tenure write -f sys/namespaces/other
+         tenure write -f sys/namespaces/team
+         tenure write -f team/sys/namespaces/eu
+         tenure write team/eu/sys/mounts/kv type=kv
+         tenure write team/eu/kv/a k=first",
+    );
+    let migration = Migration::from_server(&source, &target);
+
+    migration.check("-only=team/eu/kv -only=team/typo", 2, "-only=team/typo");
+    migration.check("-only=team/eu", 2, "is a namespace");
+    migration.check("-only=team/eu/kv -dry-run", 0, "nothing was written");
+    target.run("! tenure read sys/namespaces/team");
+
+    migration.check("-only=team/eu/kv", 0, "Success!");
+    assert_eq!(target.run("tenure read -field=k team/eu/kv/a"), "first");
+    target.run("! tenure read sys/namespaces/other");
+}
