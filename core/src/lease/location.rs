@@ -30,24 +30,30 @@ pub fn select_namespace(
     id: &LeaseId,
     action: &impl Action,
 ) -> Result<Option<Namespace>, LeaseError> {
-    let Some((target, token)) = named_namespace(context, id)?.zip(token) else {
+    let Some(token) = token.filter(|_| !id.namespace().is_root()) else {
         return Ok(None);
     };
     let Some(caller) = token::find(context, token)? else {
         return Ok(None);
     };
 
+    // A descendant's token would be reported as invalid in the requested namespace.
     let own = &caller.record().namespace;
-    if !own.contains(&target) {
-        return Ok(None);
-    }
+    let requested = context.namespace();
+    let fallback = (own != requested && requested.contains(own)).then(|| own.clone());
+
+    let Some(target) = named_namespace(context, id)?.filter(|target| own.contains(target)) else {
+        return Ok(fallback);
+    };
 
     context.in_namespace(&target, |context| {
         if *own == target || has_rule(context, &caller, action)? {
-            return Ok(Some(target.clone()));
+            Ok(Some(target.clone()))
+        } else if is_owner(context, &caller, id)? {
+            Ok(Some(own.clone()))
+        } else {
+            Ok(fallback)
         }
-
-        Ok(is_owner(context, &caller, id)?.then(|| own.clone()))
     })
 }
 

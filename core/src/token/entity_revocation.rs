@@ -447,9 +447,13 @@ fn describe_logins(
         ];
     }
 
+    let flag = namespace_path
+        .strip_suffix('/')
+        .map_or_else(String::new, |path| format!("-namespace={path} "));
+
     vec![format!(
         "the entity can log in again at {}; to prevent that, run `tenure write \
-         {namespace_path}identity/entity/id/{} disabled=true`, and then revoke its tokens again",
+         {flag}identity/entity/id/{} disabled=true`, and then revoke its tokens again",
         paths.join(", "),
         entity.id
     )]

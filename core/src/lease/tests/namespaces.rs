@@ -78,6 +78,20 @@ fn a_foreign_lease_looks_like_one_of_an_unknown_namespace() {
 }
 
 #[test]
+fn a_tenants_token_stays_valid_for_a_lease_that_it_cannot_reach() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    let owner = enter_tenant(&mut cluster, &root, "shop");
+    let foreign = cluster.grant_default(&owner, "db");
+    let unknown = with_suffix(&foreign, &format!(".{}", "ab".repeat(16)));
+    let caller = enter_tenant(&mut cluster, &root, "bank");
+    let bank = std::mem::replace(&mut cluster.namespace, Namespace::ROOT);
+
+    for id in [&foreign, &unknown] {
+        assert_eq!(selected(&cluster, &caller, id), Some(bank.clone()));
+    }
+}
+
+#[test]
 fn a_parents_token_manages_only_its_own_lease_unless_that_is_denied() {
     let (mut cluster, root) = TestCluster::with_root(1);
     let sudo = r#"path "sys/leases/*" { capabilities = ["update", "sudo"] }"#;
