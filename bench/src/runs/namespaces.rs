@@ -2,6 +2,7 @@
 //! in short rounds, so that changes in the machine's speed affect them alike.
 
 use std::{
+    num::NonZeroUsize,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -38,8 +39,8 @@ pub struct Arguments {
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// Number of rounds, of one second for each cluster
-    #[arg(long, default_value_t = 31)]
-    rounds: usize,
+    #[arg(long, default_value = "31")]
+    rounds: NonZeroUsize,
 }
 
 #[derive(Clone, Copy)]
@@ -80,7 +81,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let mut report = Report::default();
     for (table, workload) in [("kv reads", Workload::Read), ("logins", Workload::Login)] {
         let mut samples = vec![Vec::new(); contenders.len()];
-        for round in 0..arguments.rounds {
+        for round in 0..arguments.rounds.get() {
             for turn in 0..contenders.len() {
                 let index = (round + turn) % contenders.len();
                 samples[index].push(contenders[index].measure(workload).await?);
@@ -107,11 +108,11 @@ fn add_rows(report: &mut Report, contenders: &[Contender], samples: &[Vec<Sample
             Sample::median(rounds).to_string(),
             ratio.map_or_else(String::new, |ratio| format!("{ratio:.3}")),
         ]);
-        report.check_target(
-            contender.name,
-            &format!("a ratio of {}", contender.target),
-            ratio.is_none_or(|ratio| ratio >= contender.target),
-        );
+
+        if let Some(ratio) = ratio {
+            let target = format!("a ratio of {}", contender.target);
+            report.check_target(contender.name, &target, ratio >= contender.target);
+        }
     }
 }
 
