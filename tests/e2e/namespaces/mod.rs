@@ -1,10 +1,13 @@
-//! Namespaces. The SDK rejects them, so these tests use HTTP and raw gRPC.
+//! Namespaces, in the server and in its clients.
 
+mod agent;
 mod backends;
 mod backup;
+mod command_line;
 mod leases;
 mod lifecycle;
 mod policy;
+mod sdk;
 mod selection;
 mod streams;
 mod tokens;

@@ -46,15 +46,15 @@ pub(crate) use self::{
     report::Report,
     restrictions::{Attachment, Membership, RestrictionFinder},
 };
-pub use self::{
-    query::{Access, AccessReview},
-    second_factor::{CodeRequired, SecondFactor},
-};
 pub(crate) use self::{
     path_query::PathQuery,
     second_factor::InheritedMfa,
     what::{has_principal, what, what_tokens},
     who::{is_pattern, who},
+};
+pub use self::{
+    query::{Access, AccessReview},
+    second_factor::{CodeRequired, SecondFactor},
 };
 
 const DEFAULT: &str = "default";
