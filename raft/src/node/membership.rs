@@ -86,9 +86,10 @@ impl Core {
             last_membership_log_id = Some(committed.log_id);
         }
 
-        // openraft can respond before it publishes the metrics that `Self::membership` reads.
-        let mut metrics = self.raft.server_metrics();
-        while *self.membership().log_id() < last_membership_log_id {
+        // openraft can respond before it publishes its metrics. The full metrics, which
+        // `Node::status` reads, follow the server metrics, which `Self::membership` reads.
+        let mut metrics = self.raft.metrics();
+        while *metrics.borrow_watched().membership_config.log_id() < last_membership_log_id {
             if metrics.changed().await.is_err() {
                 break;
             }
