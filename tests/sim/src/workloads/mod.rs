@@ -116,6 +116,9 @@ impl Workload {
 /// The running workloads.
 pub struct Load {
     client: &'static Client,
+    /// Cancelled once every workload is set up. Rounds wait for that, because they can overload a slow
+    /// cluster, and the setup's calls would then rarely succeed.
+    set_up: CancellationToken,
     /// Cancelled when no more work is to begin.
     stop: CancellationToken,
     tasks: TaskTracker,
@@ -135,6 +138,7 @@ impl Load {
     pub async fn start(client: &'static Client) -> &'static Self {
         let load: &'static Self = Box::leak(Box::new(Self {
             client,
+            set_up: CancellationToken::new(),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
             policy_changes: Semaphore::new(access::concurrent_changes_max()),
@@ -161,6 +165,8 @@ impl Load {
             load.spawn(sessions::renew_throughout(load));
         }
         join_all(workloads.iter().map(|workload| workload.start(load))).await;
+
+        load.set_up.cancel();
         load
     }
 
@@ -198,6 +204,8 @@ impl Load {
         round: impl Fn(&'static Self) -> F + 'static,
     ) {
         self.spawn(async move {
+            self.set_up.cancelled().await;
+
             while self.wait(interval_ms.clone()).await {
                 let round = round(self);
                 let round = async move {
