@@ -108,6 +108,10 @@ impl NetVote<TypeConfig> for Network {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = wire::vote_request_to_proto(&rpc);
+        self.peers
+            .pre_votes()
+            .record(self.target, rpc, option.hard_ttl());
+
         let response = self
             .unary(
                 RPCTypes::Vote,
@@ -115,8 +119,19 @@ impl NetVote<TypeConfig> for Network {
                 &option,
                 |mut client, request| async move { client.pre_vote(request).await },
             )
-            .await?;
-        wire::vote_response_from_proto(&response).map_err(|e| malformed_response(&e))
+            .await
+            .and_then(|response| {
+                wire::vote_response_from_proto(&response).map_err(|e| malformed_response(&e))
+            });
+
+        if !response
+            .as_ref()
+            .is_ok_and(|response| response.vote_granted)
+        {
+            self.peers.pre_votes().forget(self.target);
+        }
+
+        response
     }
 }
 

@@ -285,6 +285,10 @@ impl RaftService for Service {
         request: Request<VoteRequest>,
     ) -> Result<Response<VoteResponse>, Status> {
         let rpc = self.vote_request(&request)?;
+        if let Some(until) = self.peers.pre_votes().delay_until(&rpc) {
+            tokio::time::sleep_until(until).await;
+        }
+
         let response = self
             .raft()?
             .pre_vote(rpc)

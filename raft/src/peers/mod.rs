@@ -16,6 +16,7 @@ use thiserror::Error;
 use tokio::{runtime::Handle, sync::watch};
 use tonic::{service::interceptor::InterceptedService, transport::Channel};
 
+use self::pre_votes::PreVotes;
 use crate::{
     identity::NodeKey,
     limits::PEER_MESSAGE_BYTES_MAX,
@@ -29,6 +30,7 @@ mod dial;
 mod headers;
 mod inbound;
 mod lock;
+mod pre_votes;
 mod progress;
 mod refresh;
 mod trust;
@@ -97,6 +99,7 @@ struct Shared {
     rejections: watch::Sender<u64>,
     progress: Progress,
     catch_ups: CatchUps,
+    pre_votes: PreVotes,
     runtime: OnceLock<Handle>,
 }
 
@@ -130,6 +133,7 @@ impl Peers {
                 rejections: watch::Sender::new(0),
                 progress: Progress::default(),
                 catch_ups: CatchUps::default(),
+                pre_votes: PreVotes::default(),
                 runtime: OnceLock::new(),
             }),
         })
@@ -430,6 +434,11 @@ impl Peers {
 
     pub(crate) fn catch_ups(&self) -> &CatchUps {
         &self.shared.catch_ups
+    }
+
+    /// Returns this node's recent pre-vote requests.
+    pub(crate) fn pre_votes(&self) -> &PreVotes {
+        &self.shared.pre_votes
     }
 
     pub(crate) fn tls(&self) -> &TlsContext {
