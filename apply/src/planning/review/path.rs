@@ -59,9 +59,7 @@ pub async fn who(cluster: &dyn Cluster, path: &str, scope: Scope) -> Result<Acce
     let hint = configs.iter().find_map(|config| kv_hint(config, &pattern));
 
     let mut review = AccessReview::combine(evaluate(above, configs, &pattern));
-    review
-        .warnings
-        .extend(hint.filter(|_| review.access.is_empty()));
+    review.warnings.extend(hint);
     review.warnings.extend(warning);
     if has_unreadable_ancestor {
         let advice = "an ancestor's principals can also have access; use a token that can read every ancestor, or pass -no-ancestors";
@@ -106,7 +104,7 @@ async fn read(cluster: &dyn Cluster, pattern: &str, scope: Scope) -> Result<Vec<
     }
 
     // A path may turn out to be that of a namespace, which stands for everything in it.
-    let pattern = if access::is_pattern(pattern) {
+    let pattern = if pattern.ends_with('*') {
         pattern.to_owned()
     } else {
         join(pattern, "*")
@@ -127,7 +125,8 @@ fn evaluate(
     let sudo_paths = SudoPaths::new(&reached);
     let mut queries = BTreeMap::<String, PathQuery>::new();
     for config in &reached {
-        let local = local_pattern(pattern, config.path()).unwrap_or_default();
+        // A pattern that ends at a namespace's name, such as `+/eu`, stands for everything in it.
+        let local = local_pattern(pattern, config.path()).unwrap_or("*");
         let is_in_child = config
             .children
             .iter()

@@ -95,6 +95,7 @@ fn a_pattern_includes_everyone_who_can_read_one_of_its_paths() {
         ("a", "a/eu/auth/userpass/users/u0"),
         ("a/e*", "a/eu/kv/data/app"),
         ("+/kv/app", "b/kv/data/app"),
+        ("+/eu", "a/eu/kv/data/app"),
         ("+/eu/kv", "a/eu/kv/data/app"),
         ("+/sys/policies/acl/default", "b/sys/policies/acl/default"),
         ("+/sys/policies/acl/Default", "b/sys/policies/acl/Default"),

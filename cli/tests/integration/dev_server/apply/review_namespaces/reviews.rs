@@ -180,7 +180,10 @@ fn what_applies_a_denial_in_a_descendant_to_every_spelling() {
 
 #[test]
 fn a_wildcard_in_place_of_a_kv_mount_gets_a_warning() {
-    let report = Tenants::start().report("who 'b/+/app'");
+    let tenants = Tenants::start();
+    tenants.user("", "ann", "*=read");
+
+    let report = tenants.report("who 'b/+/app'");
 
     assert_contains(&report["warnings"].to_string(), &["b/kv/data/app"]);
 }
