@@ -1,8 +1,8 @@
 //! Breaks the tie between two nodes whose pre-vote requests cross.
 //!
 //! Both would be granted, and the election would then split. With a round trip of 100 ms, that happens
-//! in about a third of all rounds. So the node with the lower ID delays its response, and is a candidate
-//! by then. To Raft, this is only network latency.
+//! in about a third of all rounds. So the node with the lower ID delays its response, and is usually a
+//! candidate by then. To Raft, this is only network latency.
 
 use std::{
     collections::BTreeMap,
