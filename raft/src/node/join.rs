@@ -201,10 +201,14 @@ impl Node {
             .map_err(|error| JoinError::Unreachable(format!("{address}: {error}")))?;
         let mut client = JoinServiceClient::new(channel);
 
-        let (proof, answer) = match credential {
+        let (proof, answer, previous_node_id) = match credential {
             JoinCredential::Token(_) => {
                 let secret = token.as_ref().map(|token| token.secret.to_vec());
-                (Proof::JoinToken(secret.unwrap_or_default().into()), None)
+                (
+                    Proof::JoinToken(secret.unwrap_or_default().into()),
+                    None,
+                    None,
+                )
             }
             JoinCredential::Quorum(solver) => {
                 let response = client
@@ -220,7 +224,11 @@ impl Node {
                     challenge: response.challenge,
                     answer: answer.clone(),
                 };
-                (Proof::Challenge(proof), Some(answer))
+                (
+                    Proof::Challenge(proof),
+                    Some(answer),
+                    response.previous_node_id,
+                )
             }
         };
 
@@ -234,6 +242,7 @@ impl Node {
             proof: Some(proof),
             forwarded_public_key: Bytes::new(),
             supported_cluster_version: CLUSTER_VERSION,
+            previous_node_id,
         };
 
         let joined = client.join(with_join_timeout(request)).await;
@@ -358,6 +367,8 @@ fn to_join_error(status: Status) -> JoinError {
         Code::Unavailable | Code::DeadlineExceeded | Code::Unknown | Code::Cancelled => {
             JoinError::Unreachable(message)
         }
+        // The member is busy with other joins.
+        Code::ResourceExhausted => JoinError::Unreachable(message),
         // Only an error of the local transport has a source.
         _ if status.source().is_some() => JoinError::Unreachable(message),
         _ => JoinError::Refused(message),
@@ -369,13 +380,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lost_connection_is_not_a_rejection() {
+    fn a_transient_failure_is_not_a_rejection() {
         let reset = std::io::Error::from(std::io::ErrorKind::ConnectionReset);
         let mut protocol_error = Status::internal("h2 protocol error");
         protocol_error.set_source(Arc::new(reset));
         for status in [
             Status::unknown("transport error"),
             Status::cancelled("Timeout expired"),
+            Status::resource_exhausted("too many nodes are joining at once"),
             protocol_error,
         ] {
             assert!(matches!(to_join_error(status), JoinError::Unreachable(_)));

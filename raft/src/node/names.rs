@@ -1,6 +1,6 @@
-//! Keeps member names unique among live nodes. A node that lost its disk rejoins under its name and
-//! replaces its old entry. A joining node whose configuration was copied from a live member must
-//! not evict that member.
+//! Keeps member names and keys unique among live nodes. A node that lost its disk rejoins under its
+//! name and replaces its old entry. A joining node whose configuration was copied from a live member
+//! must not evict that member.
 
 use std::time::Duration;
 
@@ -39,6 +39,24 @@ impl Node {
             self.sample_peers(core, [id]).await;
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Rejects a join with the key of a member that responds to a poll. Otherwise, a copied key would
+    /// move to an ID that the member does not know.
+    pub(super) async fn check_key(&self, core: &Core, joining: &Member) -> Result<(), Status> {
+        let Some(id) = self.shared.peers.member_by_key(&joining.public_key) else {
+            return Ok(());
+        };
+
+        let responses = self.sample_peers(core, [id]).await;
+        if id == core.identity.node_id || responses.iter().any(Result::is_ok) {
+            return Err(Status::already_exists(format!(
+                "this node's peer key belongs to the running member with ID {id}: start a new \
+                 node with an empty data directory"
+            )));
+        }
+
+        Ok(())
     }
 
     /// Returns whether a learner's promotion must wait, because an older member with its name was

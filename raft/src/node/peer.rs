@@ -159,6 +159,7 @@ impl PeerHandler for Node {
         Ok(wire::ChallengeResponse {
             cluster_id: Bytes::copy_from_slice(&core.identity.cluster_id),
             challenge,
+            previous_node_id: Some(self.shared.peers.member_by_key(&peer_key).unwrap_or(0)),
         })
     }
 

@@ -11,6 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use tenure_admission::ClientNetwork;
+use tenure_platform::reached;
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
@@ -31,7 +32,7 @@ pub(crate) struct Inbound {
 
 struct Connection {
     public_key: Bytes,
-    /// The member that held the key when the connection was accepted.
+    /// The member that holds the key, if there was one when the connection was accepted.
     member: Option<NodeId>,
     close_signal: CancellationToken,
 }
@@ -111,6 +112,17 @@ impl Inbound {
     /// Forgets the networks of nodes that are no longer members.
     pub(super) fn retain_networks(&self, is_member: impl Fn(NodeId) -> bool) {
         lock(&self.networks).retain(|id, _| is_member(*id));
+    }
+
+    /// Attributes a key's connections to the member that now holds it.
+    pub(super) fn reassign(&self, public_key: &Bytes, member: NodeId) {
+        reached("key moved to a new ID");
+
+        for connection in lock(&self.connections).values_mut() {
+            if connection.public_key == *public_key {
+                connection.member = connection.member.and(Some(member));
+            }
+        }
     }
 
     /// Closes all connections of a key.

@@ -200,9 +200,12 @@ impl Peers {
         self.shared.book.retain(|key| now.by_key.contains_key(key));
 
         for (key, id) in &before.by_key {
-            // Also reconnect a key that moved to another ID, because open streams carry the old ID.
-            if now.by_key.get(key) != Some(id) {
-                inbound.close(key);
+            match now.by_key.get(key) {
+                None => inbound.close(key),
+                // One of these connections must still deliver the join response with the new ID. A
+                // Raft stream that was opened under the old ID fails at its next message.
+                Some(new_id) if new_id != id => inbound.reassign(key, *new_id),
+                Some(_) => {}
             }
         }
 

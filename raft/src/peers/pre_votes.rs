@@ -4,15 +4,12 @@
 //! in about a third of all rounds. So the node with the lower ID delays its response, and is usually a
 //! candidate by then. To Raft, this is only network latency.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
 use openraft::raft::VoteRequest;
 use tokio::time::Instant;
 
+use super::lock::lock;
 use crate::types::{NodeId, TypeConfig};
 
 /// The longest delay is the timeout of a pre-vote request divided by this: 150 ms by default.
@@ -41,19 +38,19 @@ impl PreVotes {
             has_priority_until: now + timeout / TIMEOUT_DIVISOR,
         };
 
-        let mut requests = self.requests();
+        let mut requests = lock(&self.0);
         requests.retain(|_, earlier| earlier.has_priority_until > now);
         requests.insert(target, sent);
     }
 
     /// Forgets a request that failed or was rejected.
     pub(crate) fn forget(&self, target: NodeId) {
-        self.requests().remove(&target);
+        lock(&self.0).remove(&target);
     }
 
     /// Returns the time until which another node's request must wait, if it ties with this node's.
     pub(crate) fn delay_until(&self, rival: &VoteRequest<TypeConfig>) -> Option<Instant> {
-        let requests = self.requests();
+        let requests = lock(&self.0);
         let sent = requests.get(&rival.vote.leader_id.voted_for)?;
         let own = &sent.request;
 
@@ -61,10 +58,6 @@ impl PreVotes {
             && own.last_log_id == rival.last_log_id
             && own.vote.leader_id.voted_for < rival.vote.leader_id.voted_for;
         wins_tie.then_some(sent.has_priority_until)
-    }
-
-    fn requests(&self) -> MutexGuard<'_, BTreeMap<NodeId, SentRequest>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,6 +1,8 @@
-//! A join whose challenge is outdated by a rekey.
+//! Joins that are repeated, or whose challenge is outdated by a rekey.
 
 use std::{
+    collections::BTreeSet,
+    fs,
     net::TcpListener,
     path::Path,
     sync::{
@@ -23,7 +25,72 @@ use tenure_raft::{
     tls::PeerTlsOptions,
     types::Role,
 };
+use tenure_testing::time_limit;
+use tokio::time::Instant;
 use tonic::{Status, service::Routes};
+
+use crate::peers::support::{TIMEOUT, wait_until};
+
+/// Admits every node.
+struct OpenGate;
+
+#[async_trait]
+impl JoinGate for OpenGate {
+    async fn challenge(&self, _: &[u8], _: u64) -> Result<Bytes, Status> {
+        Ok(Bytes::new())
+    }
+
+    fn verify(&self, _: &[u8], _: &ChallengeProof, _: u64) -> Result<(), Status> {
+        Ok(())
+    }
+
+    fn prove(&self, _: &ChallengeProof, _: &[u8; 16], _: &[u8], _: u64) -> Option<Bytes> {
+        Some(Bytes::new())
+    }
+}
+
+/// What a node does with the response to its join.
+#[derive(PartialEq)]
+enum JoinResponse {
+    Accepted,
+    Discarded,
+}
+
+#[async_trait]
+impl ChallengeSolver for JoinResponse {
+    async fn solve(&self, _: &[u8], _: &[u8]) -> Result<Bytes, JoinError> {
+        Ok(Bytes::new())
+    }
+
+    fn verify_cluster_proof(&self, _: &[u8], _: &[u8; 16], _: &[u8], _: &[u8]) -> bool {
+        *self == Self::Accepted
+    }
+}
+
+/// Delays a join until the leader has admitted `retry`, which has not started Raft by then.
+struct Overtaken {
+    retry: Node,
+    address: String,
+}
+
+#[async_trait]
+impl ChallengeSolver for Overtaken {
+    async fn solve(&self, _: &[u8], _: &[u8]) -> Result<Bytes, JoinError> {
+        let retry = join(
+            &self.retry,
+            &self.address,
+            Role::NonVoter,
+            JoinResponse::Discarded,
+        );
+        retry.await.unwrap_err();
+
+        Ok(Bytes::new())
+    }
+
+    fn verify_cluster_proof(&self, _: &[u8], _: &[u8; 16], _: &[u8], _: &[u8]) -> bool {
+        true
+    }
+}
 
 /// Issues some challenges for the old key, and accepts no answer to them.
 struct RekeyedGate {
@@ -90,6 +157,123 @@ async fn start(dir: &Path, name: &str, gate: impl JoinGate) -> (Node, String) {
         Routes::default(),
     );
     (node.await.unwrap(), address.to_string())
+}
+
+/// Returns a new node with the name and the key of another one.
+async fn start_with_key_of(dir: &Path, name: &str) -> Node {
+    let copies = dir.join("copies");
+    let key = Path::new(name).join("identity.key");
+    fs::create_dir_all(copies.join(name)).unwrap();
+    fs::copy(dir.join(&key), copies.join(&key)).unwrap();
+
+    start(&copies, name, TokensOnly).await.0
+}
+
+/// Returns an active leader that admits every node, and its peer address.
+async fn start_leader(dir: &Path) -> (Node, String) {
+    let (leader, address) = start(dir, "leader", OpenGate).await;
+    leader.set_unsealed(true).await;
+    leader.bootstrap().await.unwrap();
+    wait_until("the leader is active", || async {
+        leader.activate().await.is_ok()
+    })
+    .await;
+
+    let deadline = Instant::now() + time_limit(TIMEOUT);
+    leader
+        .raise_cluster_version(Default::default(), deadline)
+        .await
+        .unwrap();
+
+    (leader, address)
+}
+
+async fn join(
+    node: &Node,
+    address: &str,
+    role: Role,
+    response: JoinResponse,
+) -> Result<(), JoinError> {
+    let credential = JoinCredential::Quorum(Arc::new(response));
+    node.join(&[address.to_owned()], &credential, role).await
+}
+
+fn member_ids(leader: &Node) -> BTreeSet<u64> {
+    leader.membership().unwrap().nodes.into_keys().collect()
+}
+
+#[tokio::test]
+#[ignore = "system: real time"]
+async fn a_join_succeeds_after_its_response_was_lost() {
+    for role in [Role::Voter, Role::NonVoter] {
+        let dir = tempfile::tempdir().unwrap();
+        let (leader, address) = start_leader(dir.path()).await;
+        let (node, _) = start(dir.path(), "new", TokensOnly).await;
+
+        join(&node, &address, role, JoinResponse::Discarded)
+            .await
+            .unwrap_err();
+        assert_eq!(member_ids(&leader), [1, 2].into());
+
+        join(&node, &address, role, JoinResponse::Accepted)
+            .await
+            .unwrap();
+        assert_eq!(member_ids(&leader), [1, node.id().unwrap()].into());
+
+        node.shutdown().await;
+        leader.shutdown().await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "system: real time"]
+async fn a_delayed_join_does_not_replace_the_id_of_its_retry() {
+    let dir = tempfile::tempdir().unwrap();
+    let (leader, address) = start_leader(dir.path()).await;
+    let (node, _) = start(dir.path(), "new", TokensOnly).await;
+    let credential = JoinCredential::Quorum(Arc::new(Overtaken {
+        retry: start_with_key_of(dir.path(), "new").await,
+        address: address.clone(),
+    }));
+
+    let joined = node.join(&[address], &credential, Role::NonVoter).await;
+
+    assert_eq!(member_ids(&leader), [1, 2].into());
+    assert!(
+        matches!(joined, Err(JoinError::Unreachable(_))),
+        "{joined:?}"
+    );
+
+    leader.shutdown().await;
+}
+
+#[tokio::test]
+#[ignore = "system: real time"]
+async fn a_join_cannot_take_the_key_of_a_running_member() {
+    let dir = tempfile::tempdir().unwrap();
+    let (leader, address) = start_leader(dir.path()).await;
+    let (replica, _) = start(dir.path(), "replica", TokensOnly).await;
+    join(&replica, &address, Role::NonVoter, JoinResponse::Accepted)
+        .await
+        .unwrap();
+
+    for name in ["replica", "leader"] {
+        let copy = start_with_key_of(dir.path(), name).await;
+
+        let joined = join(&copy, &address, Role::NonVoter, JoinResponse::Accepted).await;
+
+        let error = joined.unwrap_err().to_string();
+        assert!(
+            error.contains("peer key belongs to the running member"),
+            "{error}"
+        );
+        assert_eq!(member_ids(&leader), [1, 2].into());
+
+        copy.shutdown().await;
+    }
+
+    replica.shutdown().await;
+    leader.shutdown().await;
 }
 
 #[tokio::test]

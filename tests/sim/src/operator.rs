@@ -7,7 +7,7 @@ use tokio::{task::spawn_local, time::sleep};
 
 use crate::{
     client::{Client, DEADLINE},
-    faults::Fault,
+    faults::{self, Fault},
     machine,
     simulation::Action,
     world::{random, world},
@@ -19,7 +19,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub async fn start_cluster(client: &'static Client) {
     initialize(client).await;
 
-    (1..world().plan.nodes).for_each(|node| world().request(Action::Start(node)));
+    let last = world().plan.nodes - 1;
+    (1..last).for_each(|node| world().request(Action::Start(node)));
+
+    if world().plan.liveness.is_none() && random().chance(30) {
+        for node in 1..last {
+            wait_until_serving(client, node).await;
+        }
+        spawn_local(faults::lose_join_response(last));
+    }
+
+    world().request(Action::Start(last));
     wait_for_all_members(client).await;
 }
 

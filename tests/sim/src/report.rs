@@ -22,6 +22,8 @@ const PATHS: &[&str] = &[
     "graceful shutdown completed",
     "index of past events reused",
     "interrupted demotion completed",
+    "join proposed",
+    "key moved to a new ID",
     "lagging member reported",
     "leader elected by sealed nodes",
     "leader is leaving the voters",

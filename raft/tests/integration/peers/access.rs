@@ -244,6 +244,41 @@ async fn removed_member_is_rejected_and_its_streams_close() {
 }
 
 #[tokio::test]
+async fn a_key_with_a_new_id_keeps_its_connection_but_not_its_streams() {
+    slow_down_clock();
+    let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
+    trust_each_other(&[&a, &b]);
+    let mut disconnects = b.peers.disconnects();
+
+    let mut client = a.peers.raft_client(2).unwrap();
+    let (send, requests) = tokio::sync::mpsc::channel(1);
+    let requests = tokio_stream::wrappers::ReceiverStream::new(requests);
+    let mut responses = client
+        .read_index_stream(requests)
+        .await
+        .unwrap()
+        .into_inner();
+
+    b.peers
+        .set_initial_members(&BTreeMap::from([(2, b.member()), (3, a.member())]));
+    send.send(ReadIndexRequest::default()).await.unwrap();
+
+    let rejected = with_timeout("the stream fails", responses.message()).await;
+    assert_eq!(rejected.unwrap_err().code(), Code::PermissionDenied);
+
+    drop((client, send, responses));
+    a.peers.set_initial_members(&members(&[&a]));
+
+    assert_eq!(
+        with_timeout("a disconnect", disconnects.recv()).await,
+        Ok(3)
+    );
+
+    a.stop().await;
+    b.stop().await;
+}
+
+#[tokio::test]
 async fn a_caller_without_a_certificate_fails_the_handshake() {
     slow_down_clock();
     let b = TestNode::start(2).await;

@@ -3,5 +3,5 @@
 mod access;
 mod cluster;
 mod read_index;
-mod support;
+pub mod support;
 mod transport;

@@ -178,6 +178,7 @@ impl PeerHandler for Handler {
         Ok(ChallengeResponse {
             cluster_id: Bytes::copy_from_slice(&CLUSTER),
             challenge: peer_key,
+            previous_node_id: None,
         })
     }
 

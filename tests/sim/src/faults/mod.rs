@@ -132,12 +132,9 @@ impl Injector {
 
     /// Cuts the power after a leader has proposed the first step of the next change of a role.
     async fn interrupt_role_change(&self) {
-        let (world, plan) = (world(), &world().plan);
-        let proposed = || world.counted("path", "role change proposed");
-        let before = proposed();
-        while proposed() == before {
-            sleep(plan.tick).await;
-        }
+        let plan = &world().plan;
+        wait_for_path("role change proposed").await;
+
         let step = plan.tick * 2 + plan.latency_max;
         sleep(random().millis(0..=step.as_millis() as u64 + plan.disk_ms_max)).await;
         self.cut_power(&CancellationToken::new());
@@ -298,6 +295,22 @@ impl Injector {
     }
 }
 
+/// Loses the response to the join of a node that has just started.
+pub async fn lose_join_response(node: usize) {
+    wait_for_path("join proposed").await;
+
+    let links: Vec<_> = (0..node).map(|member| (member, node)).collect();
+    stall_and_reset(&links).await;
+}
+
+/// Waits until a node reaches a path again.
+async fn wait_for_path(name: &str) {
+    let before = world().counted("path", name);
+    while world().counted("path", name) == before {
+        sleep(world().plan.tick).await;
+    }
+}
+
 /// Calls a node as root, a few times if necessary. Returns whether a call succeeded.
 async fn try_call(client: &Client, node: usize, request: &impl Rpc) -> bool {
     let root = client.root();
@@ -395,14 +408,17 @@ async fn stall(links: &[(usize, usize)], wait: impl Future<Output = ()>) {
 }
 
 async fn lose_responses(links: &[(usize, usize)]) {
-    let links = if random().chance(50) {
-        vec![random().pick(links)]
+    if random().chance(50) {
+        stall_and_reset(&[random().pick(links)]).await;
     } else {
-        links.to_vec()
-    };
-    stall(&links, async {
+        stall_and_reset(links).await;
+    }
+}
+
+async fn stall_and_reset(links: &[(usize, usize)]) {
+    stall(links, async {
         sleep(random().millis(20..=600)).await;
-        for (from, to) in reversed(&links).into_iter().chain(links.iter().copied()) {
+        for (from, to) in reversed(links).into_iter().chain(links.iter().copied()) {
             world().network.link(from, to).reset.notify_waiters();
         }
     })
