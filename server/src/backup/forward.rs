@@ -37,7 +37,8 @@ use crate::{
 /// Streams a restore request and its snapshot to the leader.
 ///
 /// # Errors
-/// The leader's error, or UNAVAILABLE with whether the restore may have been applied.
+/// The leader's error, or UNAVAILABLE or DEADLINE_EXCEEDED with whether the restore may have been
+/// applied.
 pub async fn restore(
     node: &Node,
     options: v1::RestoreOptions,

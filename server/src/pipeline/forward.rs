@@ -33,7 +33,7 @@ use tenure_raft::{
     peers::PeerChannel,
 };
 use tokio::time::Instant;
-use tonic::{Code, ConnectError, Request, Status, body::Body};
+use tonic::{Code, ConnectError, Request, Status, TimeoutExpired, body::Body};
 use tonic_types::StatusExt;
 use tower::util::MapRequest;
 
@@ -75,9 +75,6 @@ impl Failure {
                 return restore_plain_trailers(status);
             }
             Self::Status(status) if never_sent(&status) => Error::no_active_node(),
-            Self::Status(status) if status.code() == Code::DeadlineExceeded => {
-                Error::deadline(Applied::Maybe)
-            }
             Self::Status(status) => return response_lost(&status),
         };
 
@@ -308,8 +305,15 @@ pub fn never_sent(status: &Status) -> bool {
     false
 }
 
-/// Returns the error for a forwarded call whose response was lost.
+/// Returns the error for a forwarded call whose response was lost, or did not arrive in time.
 pub fn response_lost(status: &Status) -> Status {
+    // tonic reports its own timeout as CANCELLED, on either node.
+    if status.code() == Code::DeadlineExceeded
+        || status.code() == Code::Cancelled && status.message() == TimeoutExpired(()).to_string()
+    {
+        return Error::deadline(Applied::Maybe).into();
+    }
+
     tracing::debug!(code = ?status.code(), "no response from the active node to a forwarded request");
     Error::active_node_lost(Applied::Maybe).into()
 }

@@ -104,6 +104,18 @@ fn assert_reported<T>(result: Result<T, Failure>, reason: &str, applied: &str) {
     assert_eq!(result.err().map(reported), Some(expected));
 }
 
+#[test]
+fn a_transport_timeout_is_not_the_loss_of_the_active_node() {
+    let timeout = Status::from_error(Box::new(TimeoutExpired(())));
+    assert_eq!(
+        reported(Failure::Status(timeout)),
+        reported(Failure::Expired)
+    );
+
+    let reset = Status::cancelled("the stream was reset");
+    assert_eq!(reported(Failure::Status(reset)), reported(Failure::Lost));
+}
+
 #[tokio::test]
 async fn concurrent_calls_share_a_message_and_get_their_own_results() {
     let stream = TestStream::open();
