@@ -133,6 +133,15 @@ impl AnyCall for v1::KeepAliveRequest {
             return Ok(None);
         };
 
+        // Start in the token's namespace. From an ancestor, an unreachable lease would select the
+        // token's namespace as a fallback.
+        let requested = context.namespace();
+        let start = if requested.contains(&own) {
+            &own
+        } else {
+            requested
+        };
+
         let mut selected = BTreeSet::new();
         for renewal in self.renewals.iter().take(LEASES_RENEWED_AT_ONCE_MAX) {
             if NamespaceId::split_suffix(&renewal.lease_id).1 == own.id() {
@@ -140,7 +149,9 @@ impl AnyCall for v1::KeepAliveRequest {
             }
 
             let request = renewal_request(renewal);
-            selected.extend(Call::select_namespace(&request, context, Some(token))?);
+            selected.extend(context.in_namespace(start, |context| {
+                Call::select_namespace(&request, context, Some(token))
+            })?);
         }
 
         let shared = selected.pop_first().filter(|_| selected.is_empty());

@@ -184,6 +184,31 @@ fn keep_alive_authorizes_each_lease_in_its_namespace() {
 }
 
 #[test]
+fn an_unreachable_lease_does_not_fail_the_other_renewals() {
+    run(async |scenario| {
+        let cluster = single_node(scenario).await?;
+        let channel = raw_grpc::channel(&cluster, 0)?;
+        let mut a = Tenant::create(&cluster, "a").await?;
+        let b = Tenant::create(&cluster, "b").await?;
+        Tenant::create(&cluster, "a/eu").await?;
+
+        let policy = r#"path "eu/sys/leases/*" { capabilities = ["update"] }"#;
+        a.http.write("sys/policies/acl/eu", json!({"policy": policy})).await?;
+        let options = json!({"policies": ["eu"], "no_default_policy": true});
+        let token = a.http.write("auth/token/create", options).await?.text("/auth/client_token")?;
+
+        let own = grant(&channel, "a/eu", &token).await?;
+        let request = keep_alive(vec![own, grant(&channel, "b", &b.token).await?]);
+        let response =
+            Responses::open(&channel, "", &token, &request).await?.find(|_| true).await?;
+
+        let reasons: Vec<_> = response.results.iter().map(|result| &result.reason).collect();
+        ensure!(reasons == ["", "LEASE_NOT_FOUND"], "{reasons:?}");
+        Ok(())
+    });
+}
+
+#[test]
 fn an_ancestors_streams_close_with_the_namespace_and_do_not_resume_in_its_namesake() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

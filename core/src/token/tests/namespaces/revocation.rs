@@ -80,6 +80,7 @@ fn an_ancestor_revokes_an_entity_by_id_even_after_its_deletion() {
             .unwrap();
 
         assert_eq!(notes.contains("shop/eu/"), !is_deleted);
+        assert_eq!(notes.contains("write -namespace=shop/eu "), !is_deleted);
         for token in tokens {
             assert!(
                 cluster
