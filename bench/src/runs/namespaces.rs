@@ -29,7 +29,7 @@ const TENANT_TARGET: f64 = 0.9;
 const CLIENTS: usize = 64;
 const WINDOW: Window = Window {
     warm_up: Duration::from_millis(100),
-    measured: Duration::from_secs(1),
+    measured: Duration::from_millis(300),
 };
 
 /// Options of the namespace benchmark.
@@ -38,8 +38,11 @@ pub struct Arguments {
     /// Also compare the root namespace with this `tenure` binary, such as one without namespaces
     #[arg(long)]
     baseline: Option<PathBuf>,
-    /// Number of rounds, of one second for each cluster
-    #[arg(long, default_value = "31")]
+    /// Add this many idle namespaces to the clusters of the root and the tenant
+    #[arg(long, default_value = "0")]
+    namespaces: usize,
+    /// Number of rounds, of 300 ms for each cluster
+    #[arg(long, default_value = "101")]
     rounds: NonZeroUsize,
 }
 
@@ -76,6 +79,10 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         if let Some(binary) = binary {
             contenders.push(Contender::start(dir, binary, name, prefix, target).await?);
         }
+    }
+
+    for contender in contenders.iter_mut().filter(|one| one.name != "baseline") {
+        create_many(&mut contender.tenure, arguments.namespaces).await?;
     }
 
     let mut report = Report::default();
