@@ -5,8 +5,8 @@ use tenure_proto::state as proto;
 use zeroize::Zeroizing;
 
 use super::{
-    Table, decode_meta, meta_entries,
-    table::{FORMAT, known_format},
+    Store, StoreError, Table, decode_meta, meta_entries,
+    table::{FORMAT, known_format, range_of, strip_table_prefix},
 };
 use crate::{
     barrier::NameHash,
@@ -31,6 +31,22 @@ pub struct NamespaceRecord {
     pub created: UnixMillis,
     /// Whether the namespace is being deleted.
     pub closing: bool,
+}
+
+impl Namespaces {
+    /// Returns whether a storage key belongs to this table.
+    pub fn owns_key(key: &[u8]) -> bool {
+        strip_table_prefix::<Self>(key).is_some()
+    }
+
+    /// Returns whether a state has a namespace. This works while the node is sealed.
+    ///
+    /// # Errors
+    /// Fails if storage cannot be read.
+    pub fn exist_in(store: &dyn Store) -> Result<bool, StoreError> {
+        let (start, end) = range_of::<Self>(&[]);
+        Ok(!store.scan(&start, &end, 1)?.is_empty())
+    }
 }
 
 impl Table for Namespaces {

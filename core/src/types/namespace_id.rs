@@ -166,11 +166,16 @@ impl Namespace {
 
     /// Returns whether `other` is this namespace or one of its descendants.
     pub fn contains(&self, other: &Self) -> bool {
-        other.ids().starts_with(self.ids())
+        // Every request checks the root, and `memcmp` is slow for empty slices on some CPUs.
+        self.is_root() || other.ids().starts_with(self.ids())
     }
 
     /// Returns the path from this namespace to `other`, if it [contains](Self::contains) that one.
     pub fn relative_path<'a>(&self, other: &'a Self) -> Option<&'a str> {
+        if self.is_root() {
+            return Some(other.path());
+        }
+
         other
             .path()
             .strip_prefix(self.path())

@@ -206,8 +206,9 @@ impl ReadConfirmer {
     /// not reported the leader lease that it grants.
     fn read_lease(&self) -> Option<Duration> {
         let stored = self.membership();
-        let voters = stored.membership().voter_ids();
-        let others = voters.filter(|id| id != self.raft.node_id());
+        // `voter_ids` would allocate for every read, only to remove duplicates.
+        let voters = stored.membership().get_joint_config().iter().flatten();
+        let others = voters.copied().filter(|id| id != self.raft.node_id());
         let min_voter_lease = self.peers.progress().min_voter_lease(others)?;
         Some(self.timing.read_lease(min_voter_lease))
     }

@@ -2,6 +2,7 @@
 //! call's own transaction. The caller receives that token instead of the response.
 
 use bytes::Bytes;
+use http::HeaderName;
 use tenure_core::{
     quota, token,
     types::{Accessor, Secret, Ttl, TtlRequest},
@@ -20,7 +21,7 @@ use crate::{
 };
 
 /// The header with which a client requests wrapping and sets the wrapping token's TTL.
-pub const WRAP_TTL: &str = "x-vault-wrap-ttl";
+pub static WRAP_TTL: HeaderName = HeaderName::from_static("x-vault-wrap-ttl");
 
 /// A request's response wrapping settings.
 #[derive(Clone, Debug)]
@@ -44,7 +45,7 @@ impl WrapSettings {
         metadata: &MetadataMap,
         extensions: &Extensions,
     ) -> Result<Option<Self>, Error> {
-        let Some(requested) = metadata.get(WRAP_TTL) else {
+        let Some(requested) = metadata.as_ref().get(&WRAP_TTL) else {
             return Ok(None);
         };
         let requested = requested.to_str().unwrap_or("?").trim();
@@ -309,7 +310,7 @@ mod tests {
     fn wrap_ttl_is_parsed_like_other_durations() {
         let parse_ttl = |text: &'static str| {
             let mut metadata = MetadataMap::new();
-            metadata.insert(WRAP_TTL, text.parse().unwrap());
+            metadata.insert(WRAP_TTL.as_str(), text.parse().unwrap());
             let wrap = WrapSettings::from_request(&metadata, &Extensions::new())
                 .map_err(|error| error.reason);
             wrap.map(|wrap| wrap.map(|wrap| wrap.ttl.as_seconds()))

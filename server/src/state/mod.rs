@@ -233,6 +233,14 @@ impl State {
         }
     }
 
+    /// Returns false only if this node's state has no namespace. This is cheaper than pinning it.
+    pub fn may_have_namespaces(&self) -> bool {
+        self.node.view().map_or(true, |view| {
+            view.derived::<observer::DerivedState>()
+                .is_none_or(|derived| derived.may_have_namespaces)
+        })
+    }
+
     /// Pins this node's state and then gets the keys for it, without waiting. Returns `None` if the
     /// node is sealed or its state is being replaced.
     pub fn try_pin_local(&self) -> Option<(Pinned, Arc<Unsealed>)> {

@@ -13,7 +13,10 @@
 use std::sync::Arc;
 
 use tenure_core::{
-    state::{AccessRevisions, CleanupQueue, CredentialQueue, DeletionQueue, QueueIndex, TimeIndex},
+    state::{
+        AccessRevisions, CleanupQueue, CredentialQueue, DeletionQueue, Namespaces, QueueIndex,
+        TimeIndex,
+    },
     token::Revocations,
 };
 use tenure_raft::state::{AppliedBatch, ApplyObserver, Change, Derived, State};
@@ -26,6 +29,8 @@ pub(super) struct DerivedState {
     pub revocations: Arc<Revocations>,
     pub access_revisions: AccessRevisions,
     pub queues: QueueIndex,
+    /// Whether a namespace has existed since the state was loaded.
+    pub may_have_namespaces: bool,
 }
 
 /// The components to notify when Raft entries are applied.
@@ -52,7 +57,10 @@ impl StateObserver {
 
         for change in applied.changes {
             match change {
-                Change::Put { key, .. } => after.queues.put(key),
+                Change::Put { key, .. } => {
+                    after.queues.put(key);
+                    after.may_have_namespaces |= Namespaces::owns_key(key);
+                }
                 Change::Delete { key, .. } => after.queues.delete(key),
                 Change::DeleteRange { start, end, .. } => after.queues.delete_range(start, end),
             }
@@ -142,6 +150,7 @@ impl ApplyObserver for StateObserver {
                     revocations: Arc::new(revocations),
                     access_revisions: AccessRevisions::new(state.0.revision()),
                     queues: QueueIndex::default(),
+                    may_have_namespaces: Namespaces::exist_in(&state).unwrap_or(true),
                 })
             });
 

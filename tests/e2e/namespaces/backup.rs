@@ -40,6 +40,9 @@ fn a_restore_brings_back_a_deleted_namespace_in_place_of_its_namesake() {
             let owner = http.read("kv/app").await?.text("/data/owner")?;
             ensure!(owner == tenant.id, "{} has the secret of {owner}", tenant.path);
         }
+
+        root_in(&cluster, "").await?.read("shop/eu/kv/app").await?;
+
         for tenant in [namesake, later] {
             http.in_namespace(&tenant.path).with_token(&tenant.token);
             http.request("GET", "kv/app", "").await?.must_be(403)?;

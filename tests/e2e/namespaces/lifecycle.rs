@@ -4,7 +4,7 @@ use serde_json::json;
 use tenure_tests::server_cluster::ServerOptions;
 
 use super::{Tenant, delete_namespace, root_in};
-use crate::{run, start};
+use crate::{run, single_node, start};
 
 #[test]
 fn a_namespace_is_patched_listed_and_deleted() {
@@ -62,6 +62,22 @@ fn a_namespace_is_patched_listed_and_deleted() {
         root.request("DELETE", "sys/namespaces/shop", "").await?.must_be(200)?;
         root.request("PATCH", "sys/namespaces/shop", "{}").await?.must_be(404)?;
         root.request("LIST", "sys/namespaces", "").await?.must_be(404)?;
+        Ok(())
+    });
+}
+
+#[test]
+fn a_path_selects_its_namespace_after_a_restart() {
+    run(async |scenario| {
+        let mut cluster = single_node(scenario).await?;
+        Tenant::create(&cluster, "shop").await?;
+
+        cluster.node_mut(0)?.kill();
+        cluster.restart(0).await?;
+        cluster.unseal(0).await?;
+        cluster.wait_active().await?;
+
+        root_in(&cluster, "").await?.read("shop/sys/policies/acl/admin").await?;
         Ok(())
     });
 }

@@ -198,11 +198,15 @@ fn an_unreachable_lease_does_not_fail_the_other_renewals() {
         let token = a.http.write("auth/token/create", options).await?.text("/auth/client_token")?;
 
         let own = grant(&channel, "a/eu", &token).await?;
-        let request = keep_alive(vec![own, grant(&channel, "b", &b.token).await?]);
-        let response =
-            Responses::open(&channel, "", &token, &request).await?.find(|_| true).await?;
+        let renewals = vec![own, grant(&channel, "b", &b.token).await?];
+        let mut request = keep_alive(Vec::new());
+        request.tokens.push(v1::TokenRenewal { token, renewals, ..Default::default() });
 
-        let reasons: Vec<_> = response.results.iter().map(|result| &result.reason).collect();
+        let root = cluster.root().expose().to_owned();
+        let response = Responses::open(&channel, "", &root, &request).await?.find(|_| true).await?;
+
+        let reasons: Vec<_> =
+            response.tokens[0].results.iter().map(|result| &result.reason).collect();
         ensure!(reasons == ["", "LEASE_NOT_FOUND"], "{reasons:?}");
         Ok(())
     });

@@ -11,6 +11,7 @@ use tonic::{Code, Status};
 
 use super::super::status::{Applied, error_status};
 use super::middleware::{Middleware, Next};
+use super::observe::STATUS_HEADER;
 
 #[derive(Clone, Debug)]
 pub(in crate::listen) struct CatchPanic;
@@ -33,7 +34,8 @@ impl Middleware for CatchPanic {
 /// error.
 fn with_error_details(response: Response<Body>) -> Response<Body> {
     static DETAILS: HeaderName = HeaderName::from_static("grpc-status-details-bin");
-    if response.headers().contains_key(&DETAILS) {
+    if !response.headers().contains_key(&STATUS_HEADER) || response.headers().contains_key(&DETAILS)
+    {
         return response;
     }
     let Some(status) = Status::from_header_map(response.headers()) else {

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Request, Response};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use http_body::{Frame, SizeHint};
 use tokio::time::{Instant, Sleep};
 use tonic::body::Body;
@@ -18,7 +18,7 @@ use super::super::status::{Applied, error_status};
 use super::middleware::{Middleware, Next};
 use crate::limits::{EdgeLimits, RESTORE_MS_MAX};
 
-const TIMEOUT_HEADER: &str = "grpc-timeout";
+static TIMEOUT_HEADER: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// The time by which a call must respond. Available in each request's extensions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +39,7 @@ impl EnforceDeadline {
 
 impl Middleware for EnforceDeadline {
     async fn run<N: Next>(&self, mut request: Request<Body>, next: &N) -> Response<Body> {
-        let requested = match request.headers().get(TIMEOUT_HEADER).map(parse_timeout) {
+        let requested = match request.headers().get(&TIMEOUT_HEADER).map(parse_timeout) {
             None => None,
             Some(Some(timeout)) => Some(timeout),
             Some(None) => {

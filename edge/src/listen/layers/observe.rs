@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Request, Response};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use http_body::{Frame, SizeHint};
 use tokio::time::Instant;
 use tonic::Code;
@@ -24,8 +24,8 @@ use super::middleware::{Middleware, Next};
 use crate::telemetry::{InflightGuard, MethodName, Metrics};
 
 /// The response header that carries the request ID.
-const ID_HEADER: &str = "x-request-id";
-const STATUS_HEADER: &str = "grpc-status";
+static ID_HEADER: HeaderName = HeaderName::from_static("x-request-id");
+pub(super) static STATUS_HEADER: HeaderName = HeaderName::from_static("grpc-status");
 
 /// An opaque request ID, unique across processes. It appears in the request's extensions, its log
 /// lines and the `x-request-id` response header.
@@ -108,7 +108,7 @@ impl Middleware for Observe {
         if let Ok(mut value) = HeaderValue::from_str(&id.to_string()) {
             // Keeps a value that never repeats out of HTTP/2's header compression table.
             value.set_sensitive(true);
-            response.headers_mut().insert(ID_HEADER, value);
+            response.headers_mut().insert(&ID_HEADER, value);
         }
 
         // The HTTP API attaches the gRPC code as an extension, because the HTTP status is less
@@ -140,7 +140,7 @@ impl Middleware for Observe {
 
 fn grpc_code(headers: &HeaderMap) -> Option<Code> {
     headers
-        .get(STATUS_HEADER)
+        .get(&STATUS_HEADER)
         .map(|value| Code::from_bytes(value.as_bytes()))
 }
 

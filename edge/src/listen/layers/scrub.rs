@@ -51,9 +51,10 @@ fn scrub(headers: &mut HeaderMap) {
     for name in names {
         headers.remove(name);
     }
-    for name in SECRET {
-        if let http::header::Entry::Occupied(mut entry) = headers.entry(name) {
-            entry.iter_mut().for_each(|value| value.set_sensitive(true));
+
+    for (name, value) in headers.iter_mut() {
+        if SECRET.contains(&name.as_str()) {
+            value.set_sensitive(true);
         }
     }
 }

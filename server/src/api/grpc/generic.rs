@@ -191,7 +191,7 @@ async fn serve_as<C: Generic>(
         Err(error) => return Ok(Err(error.into())),
     };
 
-    let wrap_requested = metadata.contains_key(WRAP_TTL);
+    let wrap_requested = metadata.as_ref().contains_key(&WRAP_TTL);
     let caller = (metadata, extensions);
     // Boxed, because this future is large and few calls need it.
     let result = Box::pin(generic::serve(

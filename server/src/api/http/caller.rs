@@ -89,7 +89,7 @@ impl HttpCaller {
         if let Some(raw_parameters) = self.raw_parameters {
             extensions.insert(raw_parameters);
         }
-        if self.metadata.contains_key(WRAP_TTL) {
+        if self.metadata.as_ref().contains_key(&WRAP_TTL) {
             extensions.insert(HttpPath(self.path));
         }
         tonic::Request::from_parts(self.metadata, extensions, call)

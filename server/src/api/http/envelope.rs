@@ -19,6 +19,7 @@ pub(super) struct Envelope {
     pub(super) lease: Option<Lease>,
     pub(super) data: Data,
     pub(super) top_level_fields: Map<String, Value>,
+    pub(super) mount_type: Option<String>,
     pub(super) auth: Value,
     /// Set if the response is wrapped, in which case the other fields are empty.
     pub(super) wrap_info: Option<v1::WrapInfo>,
@@ -117,12 +118,18 @@ impl Envelope {
             ("wrap_info", wrap_info),
         ];
 
-        let is_standard = |name: &str| name == "data" || fields.iter().any(|(own, _)| *own == name);
+        let mount_type = self
+            .mount_type
+            .map(|name| ("mount_type", Value::from(name)));
+        let fields = fields.iter().chain(&mount_type);
+
+        let is_standard =
+            |name: &str| name == "data" || fields.clone().any(|(own, _)| *own == name);
         let extra = self
             .top_level_fields
             .iter()
             .map(|(name, value)| (name.as_str(), value));
-        let standard = fields.iter().map(|(name, value)| (*name, value));
+        let standard = fields.clone().map(|(name, value)| (*name, value));
         let data_bytes = match &self.data {
             Data::Text(data) => data.len(),
             Data::Value(_) => TYPICAL_DATA_BYTES,

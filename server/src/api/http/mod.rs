@@ -54,7 +54,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{
-    HeaderValue, Method, Request, Response, StatusCode, Uri,
+    HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri,
     header::{ACCEPT, CONTENT_TYPE},
     uri::PathAndQuery,
 };
@@ -87,7 +87,7 @@ use crate::{
 };
 
 /// The header for an idempotency key, equivalent to `request_id` in gRPC.
-const REQUEST_ID_HEADER: &str = "x-tenure-request-id";
+static REQUEST_ID_HEADER: HeaderName = HeaderName::from_static("x-tenure-request-id");
 
 /// Parses a request, executes it through the pipeline and formats the response.
 async fn serve(
@@ -308,7 +308,7 @@ async fn route_request(
         bytes: request.bytes,
         content_type: headers.get(CONTENT_TYPE).cloned(),
         accept: headers.get(ACCEPT).cloned(),
-        request_id: headers.get(REQUEST_ID_HEADER).cloned(),
+        request_id: headers.get(&REQUEST_ID_HEADER).cloned(),
     };
     call_handler(Arc::clone(services), caller, request).await
 }

@@ -352,8 +352,7 @@ impl Reply {
     /// Sets the envelope's `mount_type`, if the response has an envelope.
     pub fn set_mount_type(&mut self, mount_type: impl FnOnce() -> String) {
         if let Content::Enveloped(envelope) = &mut self.content {
-            let fields = &mut envelope.top_level_fields;
-            fields.insert("mount_type".to_owned(), mount_type().into());
+            envelope.mount_type = Some(mount_type());
         }
     }
 

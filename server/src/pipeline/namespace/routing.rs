@@ -55,7 +55,9 @@ impl Pipeline {
         path: &'p str,
         has_own_route: impl FnOnce(&str) -> bool,
     ) -> Option<(&'p str, &'p str)> {
-        if matches!(split_first_segment(path), ("auth" | "sys", _) | (_, None)) {
+        if matches!(split_first_segment(path), ("auth" | "sys", _) | (_, None))
+            || !self.state.may_have_namespaces()
+        {
             return None;
         }
 
