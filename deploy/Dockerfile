@@ -2,7 +2,7 @@
 #
 # Builds the `tenure` image, which contains the server and the CLI for `kubectl exec`.
 #
-#     docker build -f deploy/Dockerfile -t registry.example.com/tenure:0.6.0 .
+#     docker build -f deploy/Dockerfile -t registry.example.com/tenure:0.7.0 .
 #
 # Requires BuildKit (Docker's default). This is the slow, fully optimized build of `make dist`;
 # docs/benchmarks.md has its build time. Later builds take RocksDB from the builder's cache.

@@ -11,7 +11,7 @@ pub use codec::BytesCodec;
 
 /// The highest cluster version that this build supports. The cluster version is a replicated number
 /// that only increases; a build that does not support it refuses to use the data.
-pub const CLUSTER_VERSION: u32 = 8;
+pub const CLUSTER_VERSION: u32 = 9;
 
 /// Error metadata key: only the caller's own leases were searched.
 pub const ONLY_OWN_LEASES_SEARCHED: &str = "among_own";

@@ -38,6 +38,12 @@ class Release:
 
 RELEASES = [
     Release(
+        version="0.6.0",
+        commit="afe92f1f",
+        cluster_version=8,
+        gated_request=None,
+    ),
+    Release(
         version="0.5.0",
         commit="251fe6f3",
         cluster_version=7,

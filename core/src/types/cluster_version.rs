@@ -21,10 +21,12 @@ impl ClusterVersion {
     pub const V6: Self = Self(6);
     /// Adds the records and values that release 0.5.0 introduced.
     pub const V7: Self = Self(7);
-    /// Adds the records and values that release 0.6.0 introduces.
+    /// Adds the records and values that release 0.6.0 introduced.
     pub const V8: Self = Self(8);
+    /// Adds the records and values that release 0.7.0 introduces.
+    pub const V9: Self = Self(9);
     /// The highest version that this build supports. New clusters start at it.
-    pub const CURRENT: Self = Self::V8;
+    pub const CURRENT: Self = Self::V9;
 
     /// Returns the version as a number.
     pub const fn get(self) -> u32 {
