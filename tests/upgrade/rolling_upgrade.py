@@ -42,13 +42,14 @@ class RollingUpgrade:
         self.roll_back()
         self.upgrade_all_nodes()
         clients = OldClients(self.directory / "clients", self.old, self.release)
+        root_batch_token = self.issue_batch_token("")
         old_snapshot = clients.save_snapshot(self.members[0])
         self.raise_version()
         active = self.active()
         clients.check(next(node for node in self.members if node is not active))
         self.verify("the old release's clients work")
         self.check_old_binary_is_rejected()
-        self.check_snapshots(old_snapshot)
+        self.check_snapshots(old_snapshot, root_batch_token)
         print(f"ok: {self.workload.acknowledged} acknowledged writes, {self.checks} checks")
 
     def create_old_cluster(self) -> None:
@@ -136,7 +137,7 @@ class RollingUpgrade:
         self.check_old_binary_does_not_start(self.join(self.new))
         self.verify("the old binary neither starts nor joins")
 
-    def check_snapshots(self, old_snapshot: bytes) -> None:
+    def check_snapshots(self, old_snapshot: bytes, root_batch_token: str) -> None:
         self.workload.stop()
         active = self.active()
         new_snapshot = active.snapshot()
@@ -162,12 +163,39 @@ class RollingUpgrade:
         wait_for(
             "the restored data", lambda: other.call("GET", "sys/mounts/kv1", None, self.root_token)
         )
+        self.check_batch_tokens(other, root_batch_token)
 
         raised = self.cluster_version()
         active.call("POST", "sys/storage/raft/snapshot", old_snapshot)
         is_kept = self.cluster_version() == raised > self.release.cluster_version
         check(is_kept, "the restore lowered the version")
         print("snapshots carry the version, and a restore keeps it")
+
+    def issue_batch_token(self, namespace: str) -> str:
+        """Returns an orphan with the policy `reader`. The namespace is empty or ends in a slash."""
+        active = self.active()
+        policy = {"policy": 'path "*" { capabilities = ["read"] }'}
+        active.call("POST", f"{namespace}sys/policies/acl/reader", policy)
+
+        request = {"type": "batch", "policies": ["reader"]}
+        token = active.call("POST", f"{namespace}auth/token/create-orphan", request)["auth"]["client_token"]
+        active.call("GET", f"{namespace}sys/mounts", token=token)
+
+        return str(token)
+
+    def check_batch_tokens(self, restored: Node, root_batch_token: str) -> None:
+        """The old release can decrypt a tenant's token, but must not give it the root's policies."""
+        restored.call("GET", "sys/mounts", token=root_batch_token)
+
+        self.active().call("POST", "sys/namespaces/shop")
+        response = restored.request("GET", "sys/mounts", token=self.issue_batch_token("shop/"))
+        check(response.status == 403, f"a tenant's batch token in the old release's root: {response}")
+
+        # The rollback guide's remedy for the tokens that the old release accepts.
+        later_token = self.issue_batch_token("")
+        restored.call("POST", "sys/leases/revoke-prefix/auth/token", token=self.root_token)
+        response = restored.request("GET", "sys/mounts", token=later_token)
+        check(response.status == 403, f"a revoked batch token from after the snapshot: {response}")
 
     def new_node(self, binary: Path, join: list[Node] | None = None) -> Node:
         node = Node(self.directory, f"node-{len(self.all_nodes) + 1}")

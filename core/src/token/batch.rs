@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     barrier::{BATCH_OVERHEAD_BYTES, TokenHash},
+    cluster_version::{self, ClusterVersion},
     random::Random,
     state::{
         BatchOwner, TokenRecord, decode_entity, decode_meta, decode_parent, decode_role,
@@ -28,6 +29,9 @@ use crate::{
 
 /// Format version of a batch token's contents.
 const FORMAT: u32 = 1;
+/// Format version outside the root namespace. Releases without namespaces reject it. In [`FORMAT`],
+/// they ignore the namespace, and give the token the root's policies.
+const NAMESPACED_FORMAT: u32 = 2;
 /// Maximum size of a batch token's plaintext.
 const PLAIN_BYTES_MAX: usize = BATCH_SEALED_BYTES_MAX - BATCH_OVERHEAD_BYTES;
 
@@ -39,7 +43,8 @@ pub(super) fn seal(
     created_revision: u64,
     random: &mut dyn Random,
 ) -> Result<TokenId, TokenError> {
-    let plain = Zeroizing::new(encode(record, created_revision).encode_to_vec());
+    let version = cluster_version::current(context.view);
+    let plain = Zeroizing::new(encode(record, created_revision, version).encode_to_vec());
     let too_large = || {
         TokenError::argument(
             "type",
@@ -169,10 +174,20 @@ pub(super) fn validate(
     }))
 }
 
-fn encode(record: &TokenRecord, created_revision: u64) -> proto::BatchToken {
+fn encode(
+    record: &TokenRecord,
+    created_revision: u64,
+    version: ClusterVersion,
+) -> proto::BatchToken {
+    let format = if record.namespace.is_root() || version < ClusterVersion::V9 {
+        FORMAT
+    } else {
+        NAMESPACED_FORMAT
+    };
+
     proto::BatchToken {
         namespace: record.namespace.to_proto(),
-        format: FORMAT,
+        format,
         parent: record.ancestors.last().map(|hash| hash.as_bytes().to_vec()),
         policies: record
             .policies
@@ -193,14 +208,19 @@ fn encode(record: &TokenRecord, created_revision: u64) -> proto::BatchToken {
 }
 
 fn decode(bytes: &[u8]) -> Option<(TokenRecord, u64)> {
-    let plain = proto::BatchToken::decode(bytes)
-        .ok()
-        .filter(|plain| plain.format == FORMAT)?;
+    let plain = proto::BatchToken::decode(bytes).ok()?;
+    let namespace = Namespace::from_proto(plain.namespace.as_ref())?;
+    match plain.format {
+        FORMAT => {}
+        NAMESPACED_FORMAT if !namespace.is_root() => {}
+        _ => return None,
+    }
+
     let policies = PolicySet::parse(plain.policies.iter().map(String::as_str)).ok()?;
     let parent: Option<TokenHash> = decode_parent(plain.parent.as_deref())?;
 
     let record = TokenRecord {
-        namespace: Namespace::from_proto(plain.namespace.as_ref())?,
+        namespace,
         accessor: None,
         ancestors: parent.into_iter().collect(),
         // A batch token is never a root token, however it was produced.
@@ -259,7 +279,7 @@ mod tests {
             login: None,
             creators: Vec::new(),
         };
-        let plain = encode(&record, 5).encode_to_vec();
+        let plain = encode(&record, 5, ClusterVersion::V9).encode_to_vec();
         let expected_hex = format!(
             "08011220{}1a01612201702a016e32060a016b1201763802400348045201725a0a31302e302e302e302f386005",
             "01".repeat(32)
@@ -270,7 +290,7 @@ mod tests {
             entity: EntityId::from_slice(&[6; 16]),
             ..record
         };
-        let plain = encode(&with_entity, 5).encode_to_vec();
+        let plain = encode(&with_entity, 5, ClusterVersion::V9).encode_to_vec();
         let expected_hex = format!("{expected_hex}6a10{}", "06".repeat(16));
         assert_eq!(hex::encode(&plain), expected_hex);
         assert_eq!(decode(&plain), Some((with_entity.clone(), 5)));
@@ -283,11 +303,26 @@ mod tests {
             namespace: Namespace::from_proto(Some(&stored)).unwrap(),
             ..with_entity
         };
-        let plain = encode(&in_tenant, 5).encode_to_vec();
+        let plain = encode(&in_tenant, 5, ClusterVersion::V8).encode_to_vec();
         let expected_hex = format!("{expected_hex}72160a10{}1202612f", "07".repeat(16));
         assert_eq!(hex::encode(&plain), expected_hex);
+        assert_eq!(decode(&plain), Some((in_tenant.clone(), 5)));
+
+        let token = encode(&in_tenant, 5, ClusterVersion::V9);
+        let plain = token.encode_to_vec();
+        assert_eq!(
+            hex::encode(&plain),
+            expected_hex.replacen("0801", "0802", 1)
+        );
         assert_eq!(decode(&plain), Some((in_tenant, 5)));
 
-        assert_eq!(decode(b"\x08\x02"), None);
+        for (format, namespace) in [(2, None), (3, Some(stored))] {
+            let invalid = proto::BatchToken {
+                format,
+                namespace,
+                ..token.clone()
+            };
+            assert_eq!(decode(&invalid.encode_to_vec()), None, "{format}");
+        }
     }
 }

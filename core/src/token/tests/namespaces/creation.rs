@@ -1,6 +1,10 @@
 //! Tests of tokens that are created in a namespace.
 
+use prost::Message;
+use tenure_proto::state::BatchToken;
+
 use super::*;
+use crate::types::ClusterVersion;
 
 #[test]
 fn creation_in_a_descendant_requires_sudo_on_every_path() {
@@ -71,5 +75,27 @@ fn a_tenant_has_no_root_policy_and_no_custom_ids() {
                 "INVALID_ARGUMENT"
             );
         }
+    }
+}
+
+#[test]
+fn a_tenants_batch_token_has_its_own_format_after_the_raise() {
+    let (mut cluster, [root, shop, eu, _]) = tenants();
+
+    for (version, tenant, format) in [
+        (ClusterVersion::V8, &shop, 1),
+        (ClusterVersion::V9, &root, 1),
+        (ClusterVersion::V9, &shop, 2),
+        (ClusterVersion::V9, &eu, 2),
+    ] {
+        cluster.store.set_cluster_version(version);
+        let token = tenant.log_in(&mut cluster, TokenType::Batch).id;
+
+        let sealed = token.sealed_batch().unwrap();
+        let plain = cluster.barrier.batch().open(&sealed).unwrap();
+        assert_eq!(BatchToken::decode(plain.as_slice()).unwrap().format, format);
+
+        cluster.store.set_cluster_version(ClusterVersion::V9);
+        assert!(cluster.is_valid(&token));
     }
 }
