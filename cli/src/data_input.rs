@@ -155,7 +155,15 @@ impl FieldsBuilder {
             let value = match (fields.remove(&key), values.as_slice()) {
                 (None, [value]) => value.clone(),
                 (None, _) => to_json(&values)?,
-                (Some(earlier), _) => to_json(&[list_items(&key, earlier), values].concat())?,
+                (Some(earlier), _) => {
+                    Console::new().error(&format!(
+                        "WARNING! {key:?} is set in a file and in a later argument, so both values \
+                         are sent as a list. To override the file's value, set the key in a second \
+                         file instead: @defaults.json @overrides.json"
+                    ));
+
+                    to_json(&[list_items(earlier), values].concat())?
+                }
             };
 
             fields.insert(key, value);
@@ -166,14 +174,10 @@ impl FieldsBuilder {
 }
 
 /// Returns the items with which a file's value starts a list.
-fn list_items(key: &str, value: Box<RawValue>) -> Vec<Box<RawValue>> {
+fn list_items(value: Box<RawValue>) -> Vec<Box<RawValue>> {
     if let Ok(items) = serde_json::from_str(value.get()) {
         return items;
     }
-
-    Console::new().error(&format!(
-        "WARNING! {key:?} is set in a file and in a later argument, so it is sent as a list."
-    ));
 
     match serde_json::from_str::<Option<Fields>>(value.get()) {
         Ok(object) if object.as_ref().is_none_or(Fields::is_empty) => Vec::new(),

@@ -3,7 +3,8 @@
 
 use std::{
     fmt,
-    io::{self, ErrorKind, Write},
+    fs::File,
+    io::{self, ErrorKind, Read, Write},
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
@@ -14,6 +15,9 @@ use tenure_edge::config::{ConfigError, source};
 use zeroize::Zeroizing;
 
 use crate::{env::Env, output::escape_controls};
+
+/// How much of an invalid `~/.vault` is searched for the key `token_helper`.
+const SEARCHED_BYTES_MAX: u64 = 4 << 20;
 
 /// A configured token helper.
 pub(crate) struct TokenHelper {
@@ -117,7 +121,33 @@ fn config_path(env: &Env) -> Option<PathBuf> {
         return Some(in_home.unwrap_or_else(|| path.into()));
     }
 
-    env.home_file(".vault").filter(|path| !path.is_dir())
+    env.home_file(".vault")
+        .filter(|path| !belongs_to_another_program(path))
+}
+
+/// Returns whether the file is known not to name a helper, like Ansible's password file. A file
+/// that cannot be read may name one.
+fn belongs_to_another_program(path: &Path) -> bool {
+    if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+        return true;
+    }
+
+    read_config(path).is_err() && matches!(mentions_helper(path), Ok(false))
+}
+
+/// Searches only the letters, to also find the key in UTF-16, or misspelled as `Token-Helper`.
+fn mentions_helper(path: &Path) -> io::Result<bool> {
+    const KEY: &[u8] = b"tokenhelper";
+
+    let mut content = Zeroizing::new(Vec::new());
+    File::open(path)?
+        .take(SEARCHED_BYTES_MAX)
+        .read_to_end(&mut content)?;
+    content.retain(u8::is_ascii_alphabetic);
+
+    Ok(content
+        .windows(KEY.len())
+        .any(|letters| letters.eq_ignore_ascii_case(KEY)))
 }
 
 /// Returns whether nothing exists at the path, not even a broken link.

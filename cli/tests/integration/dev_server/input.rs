@@ -51,6 +51,30 @@ fn no_value_of_a_repeated_key_is_dropped_silently() {
 }
 
 #[test]
+fn an_argument_never_adds_to_a_files_value_silently() {
+    let server = DevServer::start();
+
+    for value in [r#"["a"]"#, "[]", r#""a""#, "null"] {
+        server.run(&format!(r#"echo '{{"policies":{value}}}' >file"#));
+
+        for command in [
+            "write identity/entity/name/ann @file",
+            "kv put secret/app -",
+        ] {
+            let warning = server.run(&format!(
+                "tenure {command} policies=b <file 2>&1 >/dev/null"
+            ));
+
+            assert!(
+                warning.contains(r#""policies" is set in a file"#),
+                "{value}: {warning}"
+            );
+            assert!(warning.contains("To override"), "{warning}");
+        }
+    }
+}
+
+#[test]
 fn a_mount_lookup_spends_a_use_only_with_wrapping() {
     let server = DevServer::start();
     server.run(APPROLE);
@@ -136,13 +160,32 @@ fn a_token_helper_replaces_the_token_files() {
 }
 
 #[test]
+fn another_programs_file_is_not_a_cli_configuration() {
+    let server = DevServer::start();
+
+    for setup in [
+        "echo correct horse >.vault",
+        "echo password = 1 >.vault",
+        r"printf '\377\376\200' >.vault",
+        "head -c 20000000 /dev/zero >.vault",
+        "mkdir .vault",
+        "mkfifo .vault",
+    ] {
+        server.run(&format!("rm -rf .vault .tenure-token; {setup}; {LOGIN}"));
+        server.run("TENURE_TOKEN= tenure token lookup");
+    }
+}
+
+#[test]
 fn an_invalid_cli_configuration_fails_closed() {
     let server = DevServer::start();
 
     for setup in [
         "ln -s missing .vault",
-        "echo canary >.vault",
-        "echo canary = 1 >.vault",
+        "echo token_helper canary >.vault",
+        "echo Token-Helper = 1 canary = 1 >.vault",
+        r"echo token_helper | sed 's/./&@/g' | tr @ '\000' >.vault",
+        "echo canary >.vault; export TENURE_CONFIG_PATH=$HOME/.vault",
         r#"echo 'token_helper = "helper"' >.vault"#,
         r#"echo '{"token_helper": "/missing"}' >.vault"#,
     ] {
