@@ -84,6 +84,8 @@ pub const UNCERTAIN_ROUTE_MS: u64 = 5_000;
 pub const NEGOTIATION_INTERVAL_MS: u64 = 2_000;
 /// The time after which probes without a response are abandoned.
 pub const NEGOTIATION_MS_MAX: u64 = 60_000;
+/// The time without a response to a probe after which the client checks for an older agent.
+pub const AGENT_PROBE_DELAY_MS: u64 = 250;
 /// How much longer than the earlier probes the last one may take.
 pub const LAST_PROBE_MARGIN_MS: u64 = 1_000;
 /// The time that a gRPC-Web response waits for the end of its body after the trailers.

@@ -13,7 +13,7 @@ use http_body_util::{BodyExt, Full};
 use prost::bytes::Bytes;
 use rustls::AlertDescription::NoApplicationProtocol;
 use tenure_proto::{Rpc, v1};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, ConnectError, Status, body::Body};
 
 use super::{
@@ -22,14 +22,20 @@ use super::{
 };
 use crate::{
     call::VAULT_REQUEST_HEADER,
-    error::{causes, tls_error},
+    error::{Error, causes, tls_error},
     health::HEALTH_CHECK,
-    limits::{FALLBACK_ROUTE_MS, LAST_PROBE_MARGIN_MS, REJECTED_PROBES_MAX, UNCERTAIN_ROUTE_MS},
+    limits::{
+        AGENT_PROBE_DELAY_MS, FALLBACK_ROUTE_MS, LAST_PROBE_MARGIN_MS, REJECTED_PROBES_MAX,
+        UNCERTAIN_ROUTE_MS,
+    },
 };
 
 /// The request header of a call that only tests the connection. An agent responds to such a health
 /// check itself, so that its cache stays reachable while the cluster is not.
 pub const PROBE_HEADER: &str = "x-tenure-probe";
+
+/// The error reason for [`Probe::Agent`]. No server returns it.
+const AGENT_REJECTION: &str = "COMPRESSED_MESSAGE";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HttpVersion {
@@ -62,6 +68,8 @@ enum Probe {
     Health,
     /// A call on one of Tenure's own paths, which a proxy may route differently.
     SealStatus,
+    /// The same call with two messages, which every agent rejects without contacting the cluster.
+    Agent,
 }
 
 impl Transport {
@@ -108,7 +116,31 @@ impl Transport {
         }
     }
 
+    /// Agents up to 0.5.0 relay a probe, so it stalls while the cluster is down. Their cache still
+    /// works, and no agent serves gRPC-Web, so identifying an agent counts as a success.
     async fn probe_grpc(&self, probe: Probe) -> Result<Code, Status> {
+        let is_agent = async {
+            sleep(Duration::from_millis(AGENT_PROBE_DELAY_MS)).await;
+            self.is_agent().await
+        };
+
+        tokio::select! {
+            biased;
+            probed = self.send_probe(probe) => probed,
+            true = is_agent => Ok(Code::Ok),
+        }
+    }
+
+    async fn is_agent(&self) -> bool {
+        let Ok(response) = self.send_grpc(Probe::Agent.request()).await else {
+            return false;
+        };
+
+        Status::from_header_map(response.headers())
+            .is_some_and(|status| Error::from_status(&status, "").reason() == Some(AGENT_REJECTION))
+    }
+
+    async fn send_probe(&self, probe: Probe) -> Result<Code, Status> {
         let mut response = self.send_grpc(probe.request()).await;
         if response.as_ref().is_err_and(was_replaced) {
             response = self.send_grpc(probe.request()).await;
@@ -185,6 +217,7 @@ impl Probe {
             // Unlike the default service's check, this one does not wait for the disk.
             Self::Health => (HEALTH_CHECK, b"\0\0\0\0\x0e\x0a\x0ctenure.ready"),
             Self::SealStatus => (v1::GetSealStatusRequest::METHOD, &[0; 5]),
+            Self::Agent => (v1::GetSealStatusRequest::METHOD, &[0; 10]),
         };
 
         let mut request = Request::new(Body::new(Full::new(Bytes::from_static(frame))));

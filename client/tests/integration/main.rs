@@ -8,6 +8,7 @@ mod fallback;
 mod kv_watch;
 mod mfa;
 mod namespaces;
+mod old_agent;
 mod proxy;
 mod relay;
 mod slow_server;

@@ -25,7 +25,7 @@ use tonic::{Status, body::Body};
 
 use crate::fake::error_status;
 
-/// How the server responds to the check for namespace support.
+/// How the server responds to probes, and to the check for namespace support.
 #[derive(Clone, Copy, Debug, Default)]
 pub enum Behavior {
     #[default]
@@ -36,6 +36,10 @@ pub enum Behavior {
     DropsHeader,
     Sealed,
     Hung,
+    /// An agent up to 0.5.0 whose cluster is down. It serves calls from its cache, but relays probes.
+    OldAgentInOutage,
+    /// A server that responds to no health check.
+    HungHealthCheck,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -129,16 +133,17 @@ impl VersionedServer {
         self: Arc<Self>,
         request: Request<Incoming>,
     ) -> Result<Response<Body>, Infallible> {
-        let (head, mut body) = request.into_parts();
+        let (head, body) = request.into_parts();
         let namespace = head.headers.get(NAMESPACE_HEADER);
         let namespace = namespace.map_or("", |value| value.to_str().unwrap());
-        tokio::spawn(async move { while let Some(Ok(_)) = body.frame().await {} });
+        let body = tokio::spawn(body.collect());
 
         let result = if head.uri.path() == proto::CheckNamespaceSupportRequest::METHOD {
             assert!(!head.headers.contains_key("authorization"));
             self.check(namespace).await
         } else if head.headers.contains_key(PROBE_HEADER) {
-            Ok(Vec::new())
+            let body = body.await.unwrap().unwrap_or_default().to_bytes();
+            self.probe(head.uri.path(), &body).await
         } else {
             self.record(namespace)
         };
@@ -147,6 +152,26 @@ impl VersionedServer {
             Ok(message) => self.success(&head.headers, &message),
             Err(status) => status.into_http(),
         })
+    }
+
+    async fn probe(&self, path: &str, body: &[u8]) -> Result<Vec<u8>, Status> {
+        let behavior = self.state().behavior;
+        let is_health_check = !path.starts_with("/tenure.v1.");
+        let is_one_message = body
+            .get(4)
+            .is_some_and(|length| body.len() == 5 + usize::from(*length));
+
+        match behavior {
+            Behavior::OldAgentInOutage if is_health_check || is_one_message => pending().await,
+            Behavior::OldAgentInOutage => Err(error_status(
+                Code::Unimplemented,
+                "COMPRESSED_MESSAGE",
+                None,
+            )),
+            Behavior::HungHealthCheck if is_health_check => pending().await,
+            Behavior::HungHealthCheck => Err(Status::unimplemented("")),
+            _ => Ok(Vec::new()),
+        }
     }
 
     fn record(&self, namespace: &str) -> Result<Vec<u8>, Status> {
@@ -169,7 +194,9 @@ impl VersionedServer {
             Behavior::RejectsNamespaces => Err(error_status(Code::NotFound, "NO_NAMESPACE", None)),
             Behavior::Upgrading => Err(Status::failed_precondition("requires cluster version 8")),
             Behavior::Sealed => Err(error_status(Code::Unavailable, "SEALED", None)),
-            Behavior::Hung => pending().await,
+            Behavior::Hung | Behavior::OldAgentInOutage | Behavior::HungHealthCheck => {
+                pending().await
+            }
         }
     }
 

@@ -18,7 +18,6 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/protobuf/types/known/emptypb"
 )
 
 const maxResponseBytes = 16 << 20
@@ -135,7 +134,7 @@ func (n *node) detach(final bool) *connection {
 func (n *node) probe(ctx context.Context, conn *connection) *Error {
 	// An agent responds to such a check itself, so that its cache is usable while the cluster is down.
 	ctx = metadata.AppendToOutgoingContext(ctx, "x-tenure-probe", "true")
-	err := n.convert(conn.Invoke(ctx, "/grpc.health.v1.Health/Check", &emptypb.Empty{}, &emptypb.Empty{}), false)
+	err := n.convert(n.checkHealth(ctx, conn), false)
 	if err != nil && err.suggestsHTTP1 {
 		err.requireHTTP2()
 	}
