@@ -251,14 +251,25 @@ fn quota(resource: Resource) -> Resource {
         is_replaced: false,
         computed: &[INHERITABLE],
         normalize: |mut data| {
-            let is_global = data["path"] == "";
+            let default = is_inheritable_by_default(text(&data["path"]));
             data.as_object_mut()?
                 .entry(INHERITABLE)
-                .or_insert(is_global.into());
+                .or_insert(default.into());
             Some(data)
         },
         ..resource
     }
+}
+
+/// A global quota's path can be empty, `/` or `*`.
+fn is_inheritable_by_default(path: &str) -> bool {
+    QuotaPath::parse(path).is_ok_and(|path| path.is_global())
+}
+
+/// Returns whether a quota's `inheritable` differs from the default for its path.
+pub(crate) fn overrides_inheritance(values: &Values) -> bool {
+    let is_inheritable = values.get(INHERITABLE).is_some_and(|value| value == true);
+    is_inheritable != is_inheritable_by_default(values.get("path").map_or("", text))
 }
 
 /// Returns the feature of a policy's text that needs a raised cluster version, and that version.

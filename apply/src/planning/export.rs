@@ -20,7 +20,10 @@ use crate::{
         reference::Reference,
         schema::{self, Kind},
         stored::Stored,
-        system::{ALIAS_CASE, INHERITABLE, MEMBER_ENTITIES, ignores_alias_case_by_default},
+        system::{
+            ALIAS_CASE, INHERITABLE, MEMBER_ENTITIES, ignores_alias_case_by_default,
+            overrides_inheritance,
+        },
         value::{self, format_field, is_empty, names, quote, strings, text},
     },
     reading::{api::Api, cluster::Cluster, snapshot::Snapshot},
@@ -272,10 +275,11 @@ fn write_fields(
             export.warnings.push(printable(&warning));
         } else if address.kind() == Kind::GroupAlias && field.name == "auth" {
             // It is the block's label.
+        } else if field.name == INHERITABLE && !overrides_inheritance(&stored.values) {
+            // Releases before 0.6.0 reject the field.
         } else if value.is_some()
             || field.required
-            // A global quota is inheritable by default.
-            || (field.name == INHERITABLE && stored.data["path"] == "")
+            || field.name == INHERITABLE
             || (field.name == ALIAS_CASE && ignores_alias_case_by_default(address, &stored.values))
         {
             let name = field.name;

@@ -342,6 +342,11 @@ impl Plan {
                 .chain(is_namespace.then_some(("namespace", ClusterVersion::V8)))
                 .chain(
                     object
+                        .overrides_inheritance()
+                        .then_some((system::INHERITABLE, ClusterVersion::V8)),
+                )
+                .chain(
+                    object
                         .address
                         .is_mfa()
                         .then_some(("login MFA", ClusterVersion::V7)),

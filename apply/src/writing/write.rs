@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 
 use serde_json::{Map, Value, json};
+use tenure_core::cluster_version::RAISE_COMMAND;
 
 use super::new_issuer;
 use crate::{
@@ -13,9 +14,10 @@ use crate::{
         issuer, mfa,
         names::Names,
         namespace::label,
+        object::Object,
         schema::Kind,
         stored::Stored,
-        system::{LOCKOUT, MOUNT_ATTRIBUTES},
+        system::{INHERITABLE, LOCKOUT, MOUNT_ATTRIBUTES, overrides_inheritance},
         value::differs,
     },
     planning::{
@@ -271,6 +273,7 @@ impl Writer<'_> {
                 .map(|(field, secret)| (field.clone(), secret.as_str().into())),
         );
         self.write(change, current.as_ref(), body).await?;
+        self.check_inheritance(change).await?;
 
         let has_id = matches!(
             address.kind(),
@@ -281,6 +284,25 @@ impl Writer<'_> {
             && let Some(created) = self.read(change).await?
         {
             self.names.insert(address, &created.id);
+        }
+
+        Ok(())
+    }
+
+    /// Fails if the server ignored `inheritable`. The plan detects that only if its token can read
+    /// the cluster version.
+    async fn check_inheritance(&self, change: &Change) -> Result<()> {
+        if change
+            .object
+            .as_ref()
+            .is_some_and(Object::overrides_inheritance)
+            && let Some(stored) = self.read(change).await?
+            && !overrides_inheritance(&stored.values)
+        {
+            return Err(Error::new(format!(
+                "the quota was stored without {INHERITABLE}, which requires cluster version 8: \
+                 upgrade every node, then run `{RAISE_COMMAND}`"
+            )));
         }
 
         Ok(())

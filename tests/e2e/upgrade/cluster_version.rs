@@ -10,6 +10,7 @@ use tenure_proto::internal::Identity;
 use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use super::fixture::Fixture;
+use crate::cli::generic_commands::Shell;
 use crate::http_client::Http;
 use crate::operations::backup::seals::static_seal;
 use crate::seal::cloud::MockCloud;
@@ -103,6 +104,44 @@ fn creating_a_namespace_needs_the_raise() {
         http.in_namespace("").request("POST", "sys/namespaces/shop", "").await?.must_be(200)?;
         http.in_namespace("shop").request("GET", "kv/app", "").await?.must_be(404)?;
         Ok(())
+    });
+}
+
+#[test]
+fn applying_a_quotas_inheritance_needs_the_raise() {
+    run(async |scenario| {
+        let cluster = Fixture::load("251fe6f3-static").open_data_directory(scenario).await?;
+        let client = cluster.client()?;
+        let root = Shell::new(&cluster, 0, scenario.dir())?;
+
+        let policy = r#"path "*" { capabilities = ["create", "read", "update", "list", "sudo"] }
+            path "sys/cluster-version" { capabilities = ["deny"] }"#;
+        client.write_policy("service", policy).await?;
+        let mut limited = Shell::new(&cluster, 0, scenario.dir())?;
+        limited.token = root.run_ok(&["token", "create", "-policy=service", "-field=token"])?;
+
+        let file = scenario.dir().join("quota.hcl").display().to_string();
+        let declare = |fields: &str| {
+            let block = format!(r#"resource "sys/quotas/rate-limit/a" {{ rate = 9999 {fields} }}"#);
+            std::fs::write(&file, block)
+        };
+
+        for fields in ["inheritable = false", r#"path = "shop/" inheritable = true"#] {
+            declare(fields)?;
+
+            for (shell, command) in [(&root, "plan"), (&limited, "apply")] {
+                let output = shell.run(&[command, &file], "")?;
+                let error = String::from_utf8_lossy(&output.stderr);
+                ensure!(!output.status.success() && error.contains(RAISE_COMMAND), "{output:?}");
+            }
+        }
+
+        declare("inheritable = true")?;
+        root.run_ok(&["apply", &file])?;
+
+        client.raise_cluster_version().await?;
+        declare("inheritable = false")?;
+        root.run_ok(&["apply", &file]).map(drop)
     });
 }
 

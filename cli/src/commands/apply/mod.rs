@@ -170,7 +170,8 @@ pub(crate) async fn apply(args: ApplyArgs, context: &mut Context<'_>) -> Result<
         if args.plan_id.is_some_and(|id| id != plan.id()) {
             return Err(Failure::local(
                 "Error: the plan differs from the one that -plan-id names, because the files, the \
-                 flags, the namespace or the cluster have changed; nothing was applied",
+                 flags, the namespace, the cluster or the CLI's release have changed; nothing was \
+                 applied",
             ));
         }
 

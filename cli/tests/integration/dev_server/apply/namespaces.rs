@@ -420,11 +420,22 @@ fn hidden_children_are_not_taken_for_none() {
 }
 
 #[test]
-fn an_export_keeps_a_global_quota_from_the_descendants() {
-    let server = DevServer::start();
-    server.run("tenure write sys/quotas/rate-limit/a rate=10000 inheritable=false");
+fn an_export_has_inheritable_only_if_it_is_not_the_default() {
+    let server = DevServer::start_empty();
 
-    assert_contains(&server.export(), &["inheritable = false"]);
+    for (kind, limit) in [("rate-limit", "rate"), ("lease-count", "max_leases")] {
+        for (path, default) in [("", true), ("*", true), ("shop/", false)] {
+            let write = format!("tenure write sys/quotas/{kind}/a path='{path}' {limit}=100000");
+
+            server.run(&format!("{write} inheritable={}", !default));
+            let export = server.export().replace(' ', "");
+            assert_contains(&export, &[&format!("inheritable={}", !default)]);
+
+            server.run(&format!("{write} inheritable={default}"));
+            let export = server.export();
+            assert!(!export.contains("inheritable"), "{export}");
+        }
+    }
 }
 
 #[test]
