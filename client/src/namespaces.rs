@@ -13,11 +13,25 @@ impl Client {
         name: &str,
         custom_metadata: BTreeMap<String, String>,
     ) -> Result<v1::NamespaceInfo, Error> {
+        let (info, _) = self
+            .write_namespace_with_warnings(name, custom_metadata)
+            .await?;
+        Ok(info)
+    }
+
+    /// Like [`Client::write_namespace`], and also returns the server's warnings.
+    pub async fn write_namespace_with_warnings(
+        &self,
+        name: &str,
+        custom_metadata: BTreeMap<String, String>,
+    ) -> Result<(v1::NamespaceInfo, Vec<String>), Error> {
         let request = v1::WriteNamespaceRequest {
             name: name.to_owned(),
             custom_metadata,
         };
-        require_namespace(self.invoke(Idempotency::Once, request).await?.namespace)
+        let response = self.invoke(Idempotency::Once, request).await?;
+
+        Ok((require_namespace(response.namespace)?, response.warnings))
     }
 
     /// Changes entries of a child namespace's metadata.

@@ -168,8 +168,8 @@ async fn create(args: CreateArgs, context: &mut Context<'_>) -> Result<u8, Failu
         .without_wrapping()
         .read_namespace(args.target.name())
         .await;
-    let info = client
-        .write_namespace(args.target.name(), metadata)
+    let (info, warnings) = client
+        .write_namespace_with_warnings(args.target.name(), metadata)
         .await
         .map_err(|error| Failure::call("creating namespace", &error))?;
 
@@ -180,7 +180,7 @@ async fn create(args: CreateArgs, context: &mut Context<'_>) -> Result<u8, Failu
         ));
     }
 
-    args.target.show(&info, Vec::new(), &client, context)
+    args.target.show(&info, warnings, &client, context)
 }
 
 async fn patch(args: PatchArgs, context: &mut Context<'_>) -> Result<u8, Failure> {

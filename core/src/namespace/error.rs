@@ -25,7 +25,8 @@ pub(super) const HAS_CHILDREN: RequestError = RequestError::new(
 pub(super) const NAME_IN_USE: RequestError = RequestError::new(
     ErrorKind::AlreadyExists,
     "NAMESPACE_NAME_IN_USE",
-    "the path of an existing mount starts with this name; choose another name, or move the mount",
+    "the path of an existing mount starts with this name; choose another name, or move the mount \
+     and remove the policy rules for its path, which would apply to the namespace",
 );
 
 pub(super) fn too_many() -> RequestError {

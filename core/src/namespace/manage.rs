@@ -47,6 +47,24 @@ pub fn write(
     }
 }
 
+/// Returns the warnings for [`write()`]. They do not depend on the stored policies, which the caller
+/// may not be allowed to read.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn write_warnings(permit: &Permit<'_, ManageNamespaces>) -> Result<Vec<String>, RequestError> {
+    let name = permit.action.name();
+    if child_row(permit.context.view, name)?.is_some() {
+        return Ok(Vec::new());
+    }
+
+    Ok(vec![format!(
+        "policy rules of the parent namespace and its ancestors can reach the new namespace, \
+         including its policies; review the rules that match {name}/, such as globs and rules for \
+         a former mount"
+    )])
+}
+
 /// Changes entries of a namespace's metadata.
 ///
 /// # Errors

@@ -19,7 +19,7 @@ pub use list::{NamespacePage, descendants, has_children, list};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use lookup::name_key;
 pub use lookup::{child, find, is_open, resolve, split};
-pub use manage::{MetadataPatch, patch, read, write};
+pub use manage::{MetadataPatch, patch, read, write, write_warnings};
 pub use name::{Name, parse_path};
 
 #[cfg(test)]

@@ -48,11 +48,15 @@ impl Call for v1::WriteNamespaceRequest {
         let metadata = Meta::new(self.custom_metadata.clone())
             .map_err(|error| Error::invalid_argument(format!("custom_metadata: {error}")))?;
         let plan = namespace::write(permit, metadata, &mut SystemRandom)?;
+        let warnings = namespace::write_warnings(permit)?;
 
         let namespace = Some(to_proto(scope, &plan.response));
         Ok(Planned::new(
             plan.txn,
-            v1::WriteNamespaceResponse { namespace },
+            v1::WriteNamespaceResponse {
+                namespace,
+                warnings,
+            },
         ))
     }
 }

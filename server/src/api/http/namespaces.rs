@@ -50,6 +50,7 @@ impl HttpCall for v1::WriteNamespaceRequest {
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         Reply::data(to_json(&response.namespace.unwrap_or_default()))
+            .with_warnings(response.warnings)
     }
 }
 

@@ -44,6 +44,21 @@ fn namespaces_are_printed_with_the_fields_of_the_api() {
 }
 
 #[test]
+fn only_a_new_namespace_gets_a_warning_about_its_parents_rules() {
+    let server = DevServer::start();
+
+    for (command, name) in [
+        ("tenure namespace create shop", "shop"),
+        ("tenure write -force shop/sys/namespaces/eu", "eu"),
+    ] {
+        server.assert_fails(command, 0, &format!("rules that match {name}/"));
+
+        let repeated = server.run(&format!("{command} 2>&1"));
+        assert!(!repeated.contains("rules"), "{repeated}");
+    }
+}
+
+#[test]
 fn invalid_requests_change_nothing() {
     let server = server_with_namespaces();
     let before = document(&server, "namespace scan -detailed");
