@@ -1,13 +1,14 @@
 //! Durable file operations for the data directory: private directories, atomic replacement and
-//! directory fsyncs. Nothing here interprets the contents of a file.
+//! directory fsyncs. Nothing here interprets the contents of a file. Every error names its path.
 
 use std::{
-    fs::{self, DirBuilder, File, OpenOptions},
+    fs::{DirBuilder, Permissions},
     io::{self, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
+    os::unix::fs::{DirBuilderExt, PermissionsExt},
     path::Path,
 };
 
+use fs_err::{self as fs, File, OpenOptions, os::unix::fs::OpenOptionsExt};
 use tenure_platform::blocking::{Thread, spawn_thread};
 
 /// The mode of new directories: accessible only to the owner.
@@ -38,7 +39,8 @@ pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
         let total = 1 << 40;
         return Ok(DiskSpace { free, total });
     }
-    let stat = rustix::fs::statvfs(path)?;
+    let stat = rustix::fs::statvfs(path)
+        .map_err(|error| failed("find the free space of", path, error.into()))?;
     Ok(DiskSpace {
         free: stat.f_bavail.saturating_mul(stat.f_frsize),
         total: stat.f_blocks.saturating_mul(stat.f_frsize),
@@ -52,7 +54,7 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         let mode = fs::metadata(path)?.permissions().mode();
         if mode & GROUP_AND_OTHER_BITS != 0
-            && let Err(error) = fs::set_permissions(path, fs::Permissions::from_mode(DIR_MODE))
+            && let Err(error) = fs::set_permissions(path, Permissions::from_mode(DIR_MODE))
         {
             if anyone_may_replace(mode) {
                 let reason = "the directory is world-writable and its permissions cannot be changed; make Tenure's user its owner";
@@ -76,10 +78,15 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
     }
 
     match DirBuilder::new().mode(DIR_MODE).create(path) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-        _ => {}
+        Err(error) if !path.is_dir() => Err(failed("create directory", path, error)),
+        _ => sync_parent(path),
     }
-    sync_parent(path)
+}
+
+/// Adds the path to the error of a call that `fs_err` does not wrap.
+pub(crate) fn failed(action: &str, path: &Path, error: io::Error) -> io::Error {
+    let message = format!("failed to {action} `{}`: {error}", path.display());
+    io::Error::new(error.kind(), message)
 }
 
 /// Returns whether any local user can replace the files in a directory with this mode.
@@ -130,14 +137,6 @@ pub fn remove_file_if_exists(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes a directory and its contents, if it exists.
-pub fn remove_dir_if_exists(path: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
-}
-
 /// Runs cleanup on a new thread, because closing a database or unlinking gigabytes would block the
 /// task that dropped the last handle. After a failure, the next start removes the leftover files.
 pub fn clean_up_in_background(
@@ -150,14 +149,12 @@ pub fn clean_up_in_background(
     spawned.map_err(report).ok()
 }
 
-/// Returns the sorted names in a directory. Skips names that are not UTF-8, which this crate never
-/// creates.
+/// Returns the sorted names in a directory. Bytes that are not UTF-8 are replaced, so such a name
+/// never equals one that this crate generates.
 pub fn names_in(path: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(path)? {
-        if let Ok(name) = entry?.file_name().into_string() {
-            names.push(name);
-        }
+        names.push(entry?.file_name().to_string_lossy().into_owned());
     }
     names.sort();
     Ok(names)

@@ -8,12 +8,9 @@
 //! The file holds two copies of its content (slots) in separate sectors, written alternately. A
 //! torn write leaves the other slot, which is older but still valid.
 
-use std::{
-    fs::{File, OpenOptions},
-    io,
-    os::unix::fs::FileExt,
-    path::Path,
-};
+use std::{io, path::Path};
+
+use fs_err::{File, OpenOptions, os::unix::fs::FileExt};
 
 use crate::{
     files,
@@ -55,7 +52,7 @@ impl Marker {
         file.write_all_at(&vec![0; 2 * SLOT_STRIDE_BYTES as usize], 0)?;
         file.write_all_at(&encode(1, &Mark::default()), SLOT_STRIDE_BYTES)?;
         file.sync_all()?;
-        std::fs::rename(&staged, path)?;
+        fs_err::rename(&staged, path)?;
         files::sync_parent(path)?;
         Ok(Self {
             file,

@@ -9,7 +9,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::File,
     io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
@@ -17,6 +16,7 @@ use std::{
     sync::Arc,
 };
 
+use fs_err::File;
 use futures_util::StreamExt;
 use openraft::{
     EntryPayload, RaftLogReader,
@@ -122,7 +122,7 @@ impl SurvivingNode {
     pub async fn open(data_dir: &Path) -> Result<Self, RecoverError> {
         let no_node = || RecoverError::NoNode(data_dir.to_owned());
         let identity = NodeIdentity::load(data_dir)?.ok_or_else(no_node)?;
-        let owner = std::fs::metadata(data_dir)?.uid();
+        let owner = fs_err::metadata(data_dir)?.uid();
         if owner != rustix::process::geteuid().as_raw() {
             return Err(RecoverError::NotOwner(data_dir.to_owned(), owner));
         }

@@ -16,7 +16,7 @@ pub(crate) fn store(data_dir: &Path) -> io::Result<()> {
 }
 
 pub(crate) fn is_stored(data_dir: &Path) -> io::Result<bool> {
-    data_dir.join(FILE).try_exists()
+    fs_err::exists(data_dir.join(FILE))
 }
 
 pub(crate) fn clear(data_dir: &Path) -> io::Result<()> {

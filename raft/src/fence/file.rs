@@ -1,7 +1,7 @@
 //! The `fenced` file, which holds a node's signed receipt. The node is fenced if the file exists,
 //! whatever its content.
 
-use std::{fs, io, path::Path};
+use std::{io, path::Path};
 
 use bytes::Bytes;
 
@@ -17,7 +17,7 @@ pub(crate) fn save(data_dir: &Path, receipt: &[u8]) -> io::Result<()> {
 }
 
 pub(crate) fn load(data_dir: &Path) -> io::Result<Option<Bytes>> {
-    match fs::read(data_dir.join(FILE)) {
+    match fs_err::read(data_dir.join(FILE)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         receipt => Ok(Some(receipt?.into())),
     }

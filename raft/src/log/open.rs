@@ -2,12 +2,12 @@
 //! records the last fsynced log ID and vote). A log that lost durable data must never open.
 
 use std::{
-    fs::File,
     io,
     path::Path,
     sync::{Arc, Mutex, atomic::AtomicU64},
 };
 
+use fs_err::File;
 use rocksdb::{DB, Options};
 use rustix::{
     fs::{FlockOperation, fcntl_lock},
@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     codec::{self, CodecError},
-    files,
+    database_dir, files,
     limits::FORMAT,
     marker::{Mark, Marker},
     rocks,
@@ -98,15 +98,16 @@ impl LogStore {
         let log_path = data_dir.join(LOG_DIR);
 
         // Create the marker first, so that a crash cannot leave a log without one.
-        let marker = if marker_path.exists() {
+        let marker = if fs_err::exists(&marker_path)? {
             Marker::open(&marker_path)?
-        } else if log_path.exists() {
+        } else if database_dir::has_database_files(&log_path)? {
             return Err(LogError::MarkerMissing);
         } else {
             Marker::create(&marker_path)?
         };
 
         files::create_private_dir(&log_path)?;
+        database_dir::warn_about_other_files(&log_path)?;
         let db = DB::open(options, &log_path)?;
         files::sync_dir(&log_path)?;
 
@@ -154,7 +155,7 @@ impl LogReader {
     /// Opens an existing log without writing anything. Fails if durable data was lost.
     pub(crate) fn open_read_only(data_dir: &Path) -> Result<Self, LogError> {
         let marker_path = data_dir.join(MARKER_FILE);
-        if !marker_path.exists() {
+        if !fs_err::exists(&marker_path)? {
             return Err(LogError::MarkerMissing);
         }
         let mark = Marker::read(&marker_path)?;
@@ -189,7 +190,7 @@ pub(crate) fn lock_out_writers(data_dir: &Path) -> io::Result<Option<File>> {
     match fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
         Ok(()) => Ok(Some(file)),
         Err(Errno::AGAIN | Errno::ACCESS) => Err(io::ErrorKind::WouldBlock.into()),
-        Err(error) => Err(error.into()),
+        Err(error) => Err(files::failed("lock", file.path(), error.into())),
     }
 }
 

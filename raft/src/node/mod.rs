@@ -136,6 +136,14 @@ pub enum StartError {
     /// The log or the state cannot be opened, or has lost data.
     #[error(transparent)]
     Storage(#[from] OpenError),
+    /// The node has no state of its own, and its directory holds this file of another server.
+    #[error(
+        "the data directory holds the storage of Vault or OpenBao ({}), which Tenure cannot read. \
+         Nothing was changed. Give Tenure an empty directory, keep the old server running, and copy \
+         its data with `tenure migrate`",
+        .0.display()
+    )]
+    VaultData(PathBuf),
     /// The Raft timing is invalid.
     #[error("invalid Raft timing: {0}")]
     Timing(String),

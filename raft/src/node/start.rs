@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    path::Path,
     sync::{Arc, Mutex, OnceLock, atomic::AtomicBool},
 };
 
@@ -29,6 +30,7 @@ use crate::{
     state::{ApplyObserver, State, StateMachine},
     storage::{self, Storage},
     types::NodeId,
+    vault_data,
 };
 
 /// ID of the node that bootstraps a cluster. Later IDs are allocated through the log.
@@ -62,6 +64,11 @@ impl Node {
         gate: Arc<dyn JoinGate>,
         extra_routes: tonic::service::Routes,
     ) -> Result<Self, StartError> {
+        let identity = NodeIdentity::load(&config.data_dir)?;
+        if identity.is_none() {
+            reject_vault_data(&config.data_dir)?;
+        }
+
         let key = Arc::new(NodeKey::open(&config.data_dir, &config.tls)?);
         let peers = Peers::new(Arc::clone(&key), config.tls.clone())
             .map_err(|error| StartError::Raft(error.to_string()))?;
@@ -74,7 +81,6 @@ impl Node {
                 source,
             })?;
 
-        let identity = NodeIdentity::load(&config.data_dir)?;
         let node = Self::without_core(runtime, config, key, peers, observer, gate, None)?;
 
         if let Some(identity) = identity {
@@ -290,5 +296,18 @@ impl Node {
                 stop.cancel();
             }
         });
+    }
+}
+
+fn reject_vault_data(data_dir: &Path) -> Result<(), StartError> {
+    match vault_data::find(data_dir) {
+        Ok(None) => Ok(()),
+        Ok(Some(file)) => Err(StartError::VaultData(file)),
+        Err(source) => Err(StartError::Io {
+            what: "failed to check the data directory for the storage of Vault or OpenBao, which \
+                   must be copied with `tenure migrate`"
+                .to_owned(),
+            source,
+        }),
     }
 }

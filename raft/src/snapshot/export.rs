@@ -2,12 +2,12 @@
 //! few chunks are in memory at a time.
 
 use std::{
-    fs::File,
     io::{self, Read},
     path::Path,
 };
 
 use bytes::{Bytes, BytesMut};
+use fs_err::File;
 use futures_util::Stream;
 use tenure_platform::blocking::{self, BlockingSender, spawn_blocking};
 use tenure_proto::internal::{
@@ -75,7 +75,7 @@ fn send_all(
     let mut list = Vec::new();
     header.total_bytes = 0;
     for name in list_files(dir)? {
-        let size_bytes = dir.join(&name).metadata()?.len();
+        let size_bytes = fs_err::metadata(dir.join(&name))?.len();
         header.total_bytes += size_bytes;
         list.push(SnapshotFile { name, size_bytes });
     }

@@ -3,22 +3,21 @@
 //! unfinished directory is removed.
 
 use std::{
-    fs::File,
     io::{self, Write},
     path::{Path, PathBuf},
 };
 
+use fs_err::File;
 use tenure_platform::blocking::spawn_blocking;
 use tenure_proto::internal::{
     SnapshotChunk, SnapshotData, SnapshotFile, SnapshotHeader, snapshot_chunk::Part,
 };
 use thiserror::Error;
 
-use super::{
-    INCOMING_DIR, SnapshotDir, is_snapshot_file, next_dir_number, read_meta, wire_checksum,
-};
+use super::{INCOMING_DIR, SnapshotDir, read_meta, unused_path, wire_checksum};
 use crate::{
     codec::{self, CodecError},
+    database_dir::{self, is_snapshot_file},
     files,
     limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOT_FILES_MAX},
     state::error::StateError,
@@ -132,7 +131,7 @@ impl Drop for Staging {
         if self.released {
             return;
         }
-        if let Err(error) = files::remove_dir_if_exists(&self.dir) {
+        if let Err(error) = database_dir::remove(&self.dir) {
             tracing::warn!(%error, "failed to remove a partial snapshot; it will be removed at the next start");
         }
     }
@@ -157,10 +156,7 @@ impl Staging {
         })?;
         let meta = codec::snapshot_meta_from_proto(header)?;
 
-        let dir = data_dir
-            .join(INCOMING_DIR)
-            .join(next_dir_number().to_string());
-        files::remove_dir_if_exists(&dir)?;
+        let dir = unused_path(&data_dir.join(INCOMING_DIR), "");
         files::create_private_dir(&dir)?;
 
         Ok(Self {

@@ -11,7 +11,9 @@ mod import;
 mod tests;
 
 use std::{
-    fmt, fs, io,
+    fmt,
+    fs::Permissions,
+    io,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     sync::{
@@ -20,6 +22,7 @@ use std::{
     },
 };
 
+use fs_err as fs;
 use rocksdb::checkpoint::Checkpoint;
 
 pub use self::{
@@ -27,6 +30,7 @@ pub use self::{
     import::{ImportError, SnapshotImport},
 };
 use crate::{
+    database_dir::{self, is_snapshot_file, is_table, parse_number},
     files,
     state::{
         error::StateError,
@@ -38,14 +42,44 @@ use crate::{
 pub(crate) const SNAPSHOTS_DIR: &str = "snapshots";
 pub(crate) const INCOMING_DIR: &str = "incoming";
 /// Prefix of incomplete directories, which are removed at startup.
-pub(crate) const STAGED_PREFIX: &str = "new-";
+const STAGED_PREFIX: &str = "new-";
+/// RocksDB adds this extension to a checkpoint's directory while it fills it.
+const CHECKPOINT_EXTENSION: &str = "tmp";
 
 /// Makes directory names unique within this process. An old directory may still be being deleted
 /// when the next is created.
 static NEXT_DIR_NUMBER: AtomicU64 = AtomicU64::new(1);
 
-fn next_dir_number() -> u64 {
-    NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed)
+/// Returns a path in `parent` whose name is `prefix` and a number, and which does not exist.
+pub(crate) fn unused_path(parent: &Path, prefix: &str) -> PathBuf {
+    loop {
+        let number = NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed);
+        let path = parent.join(format!("{prefix}{number}"));
+
+        if path.symlink_metadata().is_err() && !path.with_extension(CHECKPOINT_EXTENSION).exists() {
+            return path;
+        }
+    }
+}
+
+/// Returns whether `name` has the form of a complete snapshot's: `TERM-INDEX-NUMBER`.
+pub(crate) fn is_complete_name(name: &str) -> bool {
+    name.split('-').count() == 3 && name.split('-').all(|part| parse_number(part).is_some())
+}
+
+fn is_staged_name(name: &str) -> bool {
+    let stem = match name.split_once('.') {
+        Some((stem, CHECKPOINT_EXTENSION)) => stem,
+        _ => name,
+    };
+
+    stem.strip_prefix(STAGED_PREFIX)
+        .and_then(parse_number)
+        .is_some()
+}
+
+fn is_generated_name(name: &str) -> bool {
+    is_complete_name(name) || is_staged_name(name)
 }
 
 /// Returns a CRC-32 as it is sent. RocksDB puts random IDs into its files, so a simulation sets the
@@ -69,7 +103,7 @@ impl Drop for Directory {
     fn drop(&mut self) {
         if self.superseded.load(Ordering::Acquire) {
             let path = std::mem::take(&mut self.path);
-            files::clean_up_in_background(move || files::remove_dir_if_exists(&path));
+            files::clean_up_in_background(move || database_dir::remove(&path));
         }
     }
 }
@@ -156,11 +190,10 @@ pub(crate) fn build(
     // flushes too, but flushing first limits its work and makes the state durable before the log
     // can be purged up to here.
     generation.flush()?;
-    let staged = snapshots_dir.join(format!("{STAGED_PREFIX}{}", next_dir_number()));
-    files::remove_dir_if_exists(&staged)?;
+    let staged = unused_path(snapshots_dir, STAGED_PREFIX);
     Checkpoint::new(generation.db()?)?.create_checkpoint(&staged)?;
     fail::fail_point!("snapshot::checkpointed");
-    fs::set_permissions(&staged, fs::Permissions::from_mode(0o700))?;
+    fs::set_permissions(&staged, Permissions::from_mode(0o700))?;
     files::sync_dir(&staged)?;
     let meta = read_meta(&staged, cluster_id)?;
     let path = final_path(snapshots_dir, &meta);
@@ -173,13 +206,8 @@ fn final_path(snapshots_dir: &Path, meta: &SnapshotMeta) -> PathBuf {
     let (term, index) = meta
         .last_log_id
         .map_or((0, 0), |id| (id.committed_leader_id().term, id.index()));
-    loop {
-        let path = snapshots_dir.join(format!("{term}-{index}-{}", next_dir_number()));
-        // An earlier process may have left a directory with this name.
-        if !path.exists() {
-            return path;
-        }
-    }
+
+    unused_path(snapshots_dir, &format!("{term}-{index}-"))
 }
 
 /// Durably renames a directory.
@@ -203,10 +231,10 @@ pub(crate) fn keep_newest(
     cluster_id: &[u8; 16],
 ) -> Result<Option<SnapshotDir>, StateError> {
     let mut newest: Option<SnapshotDir> = None;
-    for name in files::names_in(snapshots_dir)? {
+    for name in database_dir::list_and_warn(snapshots_dir, is_generated_name, &[])? {
         let path = snapshots_dir.join(&name);
-        if name.starts_with(STAGED_PREFIX) {
-            files::remove_dir_if_exists(&path)?;
+        if is_staged_name(&name) {
+            database_dir::remove(&path)?;
             continue;
         }
 
@@ -225,8 +253,8 @@ pub(crate) fn keep_newest(
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "removing an unusable snapshot directory");
-                files::remove_dir_if_exists(&path)?;
+                tracing::warn!(%error, dir = %path.display(), "removing an unusable snapshot directory");
+                database_dir::remove(&path)?;
             }
         }
     }
@@ -240,21 +268,4 @@ pub(crate) fn list_files(dir: &Path) -> io::Result<Vec<String>> {
     let mut names = files::names_in(dir)?;
     names.retain(|name| is_snapshot_file(name));
     Ok(names)
-}
-
-/// Returns whether `name` is an SST file. These are immutable.
-pub(crate) fn is_table(name: &str) -> bool {
-    name.strip_suffix(".sst").is_some_and(is_number)
-}
-
-/// Returns whether `name` is allowed in a snapshot. This also rules out path traversal.
-fn is_snapshot_file(name: &str) -> bool {
-    name == "CURRENT"
-        || is_table(name)
-        || name.strip_prefix("MANIFEST-").is_some_and(is_number)
-        || name.strip_prefix("OPTIONS-").is_some_and(is_number)
-}
-
-fn is_number(text: &str) -> bool {
-    (1..=20).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit())
 }

@@ -18,7 +18,7 @@ use super::{
     rows_read::RowsRead,
 };
 use crate::{
-    codec,
+    codec, database_dir,
     database_stats::DatabaseStats,
     files,
     limits::BASELINE_CLUSTER_VERSION,
@@ -51,6 +51,8 @@ impl Generation {
         closer: Closer,
     ) -> Result<Self, StateError> {
         files::create_private_dir(&dir)?;
+        database_dir::warn_about_other_files(&dir)?;
+
         let options = rocks::state_options(cache)?;
         let db = DB::open(&options, &dir)?;
 
@@ -133,7 +135,7 @@ impl Drop for Generation {
             self.closer.spawn(move || {
                 db.cancel_all_background_work(true);
                 drop(db);
-                files::remove_dir_if_exists(&dir)
+                database_dir::remove(&dir)
             });
         }
     }

@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 
 use super::{Generation, Inner, StateError, generation, open};
 use crate::{
-    files, identity,
+    database_dir, files, identity,
     snapshot::{self, SnapshotDir},
     types::SnapshotMeta,
     view::View,
@@ -41,7 +41,7 @@ pub(super) fn install(
             // Remove the new generation; if that fails, the next start does. Keep it if `CURRENT`
             // already names it, even though a later step failed.
             let is_current = open::current_generation(&inner.dirs.state).ok() == Some(number);
-            if !is_current && let Err(error) = files::remove_dir_if_exists(&dir) {
+            if !is_current && let Err(error) = database_dir::remove(&dir) {
                 tracing::warn!(%error, "failed to remove the files of a failed snapshot install");
             }
             return Err(error);
@@ -79,7 +79,7 @@ fn prepare(
     dir: &Path,
     number: u64,
 ) -> Result<(View, crate::types::StoredMembership), StateError> {
-    files::remove_dir_if_exists(dir)?;
+    database_dir::remove(dir)?;
     files::create_private_dir(dir)?;
 
     for name in snapshot::list_files(snapshot.path())? {
@@ -87,7 +87,7 @@ fn prepare(
         let to = dir.join(&name);
         // SST files are immutable, so they can be hard-linked. An open database modifies the
         // others.
-        if snapshot::is_table(&name) {
+        if database_dir::is_table(&name) {
             files::link_or_copy(&from, &to)?
         } else {
             files::copy_file(&from, &to)?

@@ -30,13 +30,13 @@ mod tests;
 
 use std::{
     any::Any,
-    os::unix::fs::FileExt,
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use fs_err::os::unix::fs::FileExt;
 use rocksdb::Cache;
 use tenure_platform::replica::report_state;
 use tokio::sync::watch;
@@ -273,7 +273,7 @@ impl State {
     /// Performs a small disk read, bypassing the page cache where possible. Blocks indefinitely on
     /// a hung disk, so call it on a blocking thread with a timeout.
     pub fn probe(&self) -> Result<(), StateError> {
-        let file = std::fs::File::open(self.inner.dirs.state.join(CURRENT_FILE))?;
+        let file = fs_err::File::open(self.inner.dirs.state.join(CURRENT_FILE))?;
         // This is only a hint. If it is ignored, the read is served from the page cache.
         let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
         let mut byte = [0];

@@ -14,7 +14,7 @@ use super::{
     ApplyObserver, CURRENT_FILE, Closer, Dirs, Generation, Inner, RowsRead, State, StateError,
     generation,
 };
-use crate::{files, rocks::STATE_CACHE_BYTES, snapshot, view::View};
+use crate::{database_dir, files, rocks::STATE_CACHE_BYTES, snapshot, view::View};
 
 pub(super) const STATE_DIR: &str = "state";
 const GENERATION_PREFIX: &str = "gen-";
@@ -39,12 +39,11 @@ impl State {
         }
 
         // Interrupted transfers restart from the beginning.
-        for name in files::names_in(&dirs.incoming)? {
-            files::remove_dir_if_exists(&dirs.incoming.join(name))?;
+        for name in database_dir::list_and_warn(&dirs.incoming, is_incoming_name, &[])? {
+            database_dir::remove(&dirs.incoming.join(name))?;
         }
 
         let number = current_generation(&dirs.state)?;
-        remove_other_generations(&dirs.state, number)?;
 
         let cache = Cache::new_lru_cache(STATE_CACHE_BYTES);
         let dir = dirs.state.join(generation_name(number));
@@ -58,14 +57,13 @@ impl State {
             rows_read.clone(),
             closer.clone(),
         )?;
-        let generation = Arc::new(generation);
+        let membership = generation::read_membership(generation.db()?)?;
+        let view = View::pin(Arc::new(generation))?;
 
-        // This deletes snapshots with another cluster ID, so it must run after opening the
-        // generation has verified that the data directory belongs to this cluster.
+        // Delete other copies only now that the state is known to open, and to belong to this cluster.
+        remove_other_generations(&dirs.state, number)?;
         let newest_snapshot = snapshot::keep_newest(&dirs.snapshots, &cluster_id)?;
 
-        let membership = generation::read_membership(generation.db()?)?;
-        let view = View::pin(generation)?;
         let state = Self {
             inner: Arc::new(Inner {
                 applied: watch::Sender::new(view.applied()),
@@ -102,7 +100,23 @@ pub(super) fn set_current(state_dir: &Path, number: u64) -> std::io::Result<()> 
 }
 
 fn generation_number(name: &str) -> Option<u64> {
-    name.strip_prefix(GENERATION_PREFIX)?.parse().ok()
+    database_dir::parse_number(name.strip_prefix(GENERATION_PREFIX)?)
+}
+
+fn is_generation_name(name: &str) -> bool {
+    generation_number(name).is_some()
+}
+
+/// Releases up to 0.6.0 wrote the tables of a restore to `restore`.
+fn is_incoming_name(name: &str) -> bool {
+    name == "restore" || database_dir::parse_number(name).is_some()
+}
+
+fn has_generation(state_dir: &Path) -> std::io::Result<bool> {
+    Ok(state_dir.is_dir()
+        && files::names_in(state_dir)?
+            .iter()
+            .any(|name| is_generation_name(name)))
 }
 
 pub(super) fn current_generation(state_dir: &Path) -> Result<u64, StateError> {
@@ -117,24 +131,21 @@ pub(super) fn current_generation(state_dir: &Path) -> Result<u64, StateError> {
 /// Returns the generation that `CURRENT` names, or `None` if the state has not been created.
 pub(super) fn stored_generation(state_dir: &Path) -> Result<Option<u64>, StateError> {
     let file = state_dir.join(CURRENT_FILE);
-    if !file.exists() {
+    if !fs_err::exists(&file)? {
         // `CURRENT` is written before the first generation is created. If generations exist without
         // it, it was lost.
-        let any = state_dir.is_dir()
-            && files::names_in(state_dir)?
-                .iter()
-                .any(|name| generation_number(name).is_some());
-        if any {
+        if has_generation(state_dir)? {
             return Err(StateError::CurrentLost);
         }
         return Ok(None);
     }
 
-    let name = std::fs::read_to_string(file)?;
+    let name = fs_err::read_to_string(file)?;
     let number = generation_number(&name).ok_or(StateError::CurrentLost)?;
-    // Only the first generation can be missing: an install creates the new directory before it
+    // Only a new state can lack its directory: an install creates the new directory before it
     // writes that name to `CURRENT`.
-    if number != FIRST_GENERATION && !state_dir.join(&name).is_dir() {
+    let is_new = number == FIRST_GENERATION && !has_generation(state_dir)?;
+    if !is_new && !state_dir.join(&name).is_dir() {
         return Err(StateError::GenerationLost(name));
     }
 
@@ -143,11 +154,15 @@ pub(super) fn stored_generation(state_dir: &Path) -> Result<Option<u64>, StateEr
 
 /// Removes the old or new generation that a crash during an install left behind.
 fn remove_other_generations(state_dir: &Path, current: u64) -> Result<(), StateError> {
-    for name in files::names_in(state_dir)? {
-        if generation_number(&name).is_some_and(|number| number != current) {
-            files::remove_dir_if_exists(&state_dir.join(name))?;
+    let current = generation_name(current);
+    let own_files = [CURRENT_FILE, "CURRENT.new", &current];
+
+    for name in database_dir::list_and_warn(state_dir, is_generation_name, &own_files)? {
+        if name != current {
+            database_dir::remove(&state_dir.join(name))?;
         }
     }
+
     files::sync_dir(state_dir)?;
     Ok(())
 }

@@ -19,14 +19,12 @@ use crate::{
         BackupFrame, is_backed_up,
         staging::{self, StagedError},
     },
-    files,
+    database_dir, files,
     limits::RESTORE_TABLE_BYTES,
-    rocks,
+    rocks, snapshot,
     view::{self, View, ViewError},
 };
 
-/// Directory for the new SST files, inside the incoming directory.
-const TABLES_DIR: &str = "restore";
 /// Key range of this crate's records. They belong to the cluster, so a restore keeps them.
 const CLUSTER_RECORDS: (&[u8], &[u8]) = (b"\x01", b"\x02");
 
@@ -42,7 +40,7 @@ pub(super) fn replace_state(
     let before = View::clone(&inner.current.load());
     let number = before.generation().number() + 1;
     let dir = inner.dirs.state.join(open::generation_name(number));
-    let tables = inner.dirs.incoming.join(TABLES_DIR);
+    let tables = snapshot::unused_path(&inner.dirs.incoming, "");
 
     let prepared =
         prepare(inner, &before, activation, batch, &dir, &tables, number).and_then(|view| {
@@ -55,7 +53,7 @@ pub(super) fn replace_state(
         });
 
     // The SST files have been ingested, or the restore failed.
-    if let Err(error) = files::remove_dir_if_exists(&tables) {
+    if let Err(error) = database_dir::remove(&tables) {
         tracing::warn!(%error, "failed to remove temporary restore files; they will be removed at the next start");
     }
 
@@ -64,7 +62,7 @@ pub(super) fn replace_state(
         Err(error) => {
             // Keep the generation if `CURRENT` already names it, because the next start opens it.
             let is_current = open::current_generation(&inner.dirs.state).ok() == Some(number);
-            if !is_current && let Err(error) = files::remove_dir_if_exists(&dir) {
+            if !is_current && let Err(error) = database_dir::remove(&dir) {
                 tracing::warn!(%error, "failed to remove the files of a failed restore");
             }
             return Err(error);
@@ -94,7 +92,7 @@ fn prepare(
     number: u64,
 ) -> Result<View, StateError> {
     for fresh in [dir, tables] {
-        files::remove_dir_if_exists(fresh)?;
+        database_dir::remove(fresh)?;
         files::create_private_dir(fresh)?;
     }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use rocksdb::DB;
 
 use super::{AppliedRecord, StateError, generation, keys, open};
-use crate::{files, rocks, snapshot, types::StoredMembership};
+use crate::{database_dir, files, rocks, snapshot, types::StoredMembership};
 
 /// The position of a state or a snapshot on disk. The default stands for an empty or missing one.
 #[derive(Default)]
@@ -60,7 +60,9 @@ fn read_snapshot(snapshots_dir: &Path, cluster_id: &[u8; 16]) -> Result<StoredSt
 
     let newest = files::names_in(snapshots_dir)?
         .into_iter()
-        .filter(|name| !name.starts_with(snapshot::STAGED_PREFIX))
+        .filter(|name| {
+            snapshot::is_complete_name(name) && database_dir::is_own(&snapshots_dir.join(name))
+        })
         .filter_map(|name| generation::inspect(&snapshots_dir.join(name), cluster_id).ok())
         .map(|(applied, membership)| StoredState {
             applied,

@@ -24,6 +24,7 @@ use crate::{
 
 mod cluster_version;
 mod deleted_rows;
+mod other_files;
 mod swap;
 mod uncommitted;
 

@@ -1,0 +1,125 @@
+//! Recognizes and removes the directories that hold a RocksDB database. Operators put backups and
+//! logs on the same volume, so this must never delete a name that Tenure does not generate.
+
+use std::{io, path::Path};
+
+use fs_err as fs;
+
+use crate::files;
+
+/// Returns the subdirectories of `parent` that Tenure created, and warns about its other entries,
+/// except `own_files`.
+pub(crate) fn list_and_warn(
+    parent: &Path,
+    is_generated: fn(&str) -> bool,
+    own_files: &[&str],
+) -> io::Result<Vec<String>> {
+    let (own, mut others): (Vec<_>, Vec<_>) = files::names_in(parent)?
+        .into_iter()
+        .partition(|name| is_generated(name) && is_own(&parent.join(name)));
+
+    others.retain(|name| !own_files.contains(&name.as_str()));
+    warn_about(parent, &others);
+    Ok(own)
+}
+
+/// Returns whether `dir` holds a database, or the remains of one. Its name does not prove that: a
+/// snapshot's looks like a date.
+pub(crate) fn is_own(dir: &Path) -> bool {
+    !dir.is_symlink()
+        && files::names_in(dir).is_ok_and(|names| {
+            names.iter().any(|name| name == "CURRENT")
+                || names.iter().all(|name| is_database_file(name))
+        })
+}
+
+/// Returns whether `dir` exists and holds any file of a database.
+pub(crate) fn has_database_files(dir: &Path) -> io::Result<bool> {
+    Ok(dir.is_dir()
+        && files::names_in(dir)?
+            .iter()
+            .any(|name| is_database_file(name)))
+}
+
+/// Warns about the entries of a database's directory that are not its own.
+pub(crate) fn warn_about_other_files(dir: &Path) -> io::Result<()> {
+    let mut names = files::names_in(dir)?;
+    names.retain(|name| !is_database_file(name));
+
+    warn_about(dir, &names);
+    Ok(())
+}
+
+/// Removes a database's files, and then its directory unless that holds anything else.
+pub(crate) fn remove(dir: &Path) -> io::Result<()> {
+    let names = match files::names_in(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        names => names?,
+    };
+
+    let (own, others): (Vec<_>, Vec<_>) =
+        names.into_iter().partition(|name| is_database_file(name));
+    for name in own {
+        files::remove_file_if_exists(&dir.join(name))?;
+    }
+
+    warn_about(dir, &others);
+    if !others.is_empty() || dir.is_symlink() {
+        return Ok(());
+    }
+
+    match fs::remove_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+fn warn_about(dir: &Path, names: &[String]) {
+    const NAMES_MAX: usize = 10;
+
+    if !names.is_empty() {
+        tracing::warn!(
+            count = names.len(),
+            names = ?&names[..names.len().min(NAMES_MAX)],
+            "ignoring entries that Tenure did not create in {}; move them out of this reserved \
+             directory",
+            dir.display()
+        );
+    }
+}
+
+/// Parses a number in the form that Tenure writes in names: without a sign or leading zeros.
+pub(crate) fn parse_number(text: &str) -> Option<u64> {
+    let number: u64 = text.parse().ok()?;
+    (number.to_string() == text).then_some(number)
+}
+
+/// Returns whether `name` is an SST file. These are immutable.
+pub(crate) fn is_table(name: &str) -> bool {
+    is_numbered(name, "", ".sst")
+}
+
+/// Returns whether `name` is allowed in a snapshot. This also rules out path traversal.
+pub(crate) fn is_snapshot_file(name: &str) -> bool {
+    name == "CURRENT"
+        || is_table(name)
+        || is_numbered(name, "MANIFEST-", "")
+        || is_numbered(name, "OPTIONS-", "")
+}
+
+fn is_database_file(name: &str) -> bool {
+    is_snapshot_file(name)
+        || matches!(name, "IDENTITY" | "LOCK")
+        || is_numbered(name, "", ".log")
+        || is_numbered(name, "", ".dbtmp")
+        || is_numbered(name, "OPTIONS-", ".dbtmp")
+}
+
+/// RocksDB pads its file numbers to six digits.
+fn is_numbered(name: &str, prefix: &str, suffix: &str) -> bool {
+    name.strip_prefix(prefix)
+        .and_then(|rest| rest.strip_suffix(suffix))
+        .is_some_and(|number| {
+            (6..=20).contains(&number.len()) && number.bytes().all(|byte| byte.is_ascii_digit())
+        })
+}

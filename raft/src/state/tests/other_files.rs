@@ -1,0 +1,101 @@
+//! Files that Tenure did not create survive in its directories.
+
+use super::*;
+use crate::{database_dir, log::LogStore};
+
+fn create(path: &Path) {
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(path, "backup").unwrap();
+}
+
+#[tokio::test]
+async fn starts_and_installs_keep_other_files() {
+    let others = [
+        "snapshots/hourly.snap",
+        "snapshots/hourly/1.snap",
+        "snapshots/new-year/1.snap",
+        "snapshots/2026-12-31/1.snap",
+        "snapshots/2026-12-31/20261231.log",
+        "snapshots/1-2-3",
+        "snapshots/2027-01-02/CURRENT",
+        "incoming/notes.txt",
+        "incoming/2027/1.snap",
+        "incoming/restore/1.snap",
+        "state/gen-01/CURRENT",
+        "state/gen-1.bak/CURRENT",
+        "state/gen-1/notes.txt",
+        "log/audit.log",
+    ];
+    let dir = TempDir::new().unwrap();
+    drop(open(dir.path()));
+    for name in others {
+        create(&dir.path().join(name));
+    }
+
+    LogStore::open(dir.path()).unwrap().close();
+    {
+        let (_, mut machine, _) = open(dir.path());
+        apply(&mut machine, vec![one_put(1)]).await.unwrap();
+        let built = machine
+            .get_snapshot_builder()
+            .await
+            .build_snapshot()
+            .await
+            .unwrap();
+        machine
+            .install_snapshot(&built.meta, built.snapshot)
+            .await
+            .unwrap();
+    }
+    let (state, ..) = open(dir.path());
+
+    assert_eq!(state.applied().index, 1);
+    for name in others {
+        assert!(dir.path().join(name).is_file(), "{name}");
+    }
+    assert!(!database_dir::has_database_files(&dir.path().join("state/gen-1")).unwrap());
+}
+
+#[test]
+fn a_link_with_a_generated_name_is_not_followed() {
+    let dir = TempDir::new().unwrap();
+    let elsewhere = TempDir::new().unwrap();
+    drop(open(dir.path()));
+    create(&elsewhere.path().join("CURRENT"));
+    std::os::unix::fs::symlink(elsewhere.path(), dir.path().join("snapshots/1-2-3")).unwrap();
+
+    drop(open(dir.path()));
+
+    assert!(dir.path().join("snapshots/1-2-3/CURRENT").exists());
+}
+
+#[test]
+fn a_file_in_place_of_a_directory_is_named() {
+    for name in ["state", "snapshots", "incoming"] {
+        let dir = TempDir::new().unwrap();
+        let path = dir.path().join(name);
+        create(&path);
+
+        let error = State::open(dir.path(), CLUSTER, Arc::new(NoObserver))
+            .err()
+            .unwrap();
+
+        assert!(
+            error.to_string().contains(path.to_str().unwrap()),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn a_flipped_generation_number_deletes_nothing() {
+    let dir = TempDir::new().unwrap();
+    drop(open(dir.path()));
+    let real = dir.path().join("state/gen-3");
+    fs::rename(dir.path().join("state/gen-1"), &real).unwrap();
+
+    let opened = State::open(dir.path(), CLUSTER, Arc::new(NoObserver));
+
+    assert!(matches!(opened, Err(StateError::GenerationLost(_))));
+    assert!(real.join("CURRENT").exists());
+}
