@@ -150,11 +150,21 @@ impl NodeKey {
             .map_err(|e| IdentityError::damaged(&certificate_path, e))
     }
 
+    /// Loads the pair in `data_dir` without changing anything there.
+    pub(crate) fn load(data_dir: &Path) -> Result<Self, IdentityError> {
+        let path = data_dir.join(KEY_FILE);
+        let key_pem = fs::read_to_string(&path).map_err(|e| IdentityError::io(&path, e))?;
+
+        Self::with_new_certificate(&path, &Zeroizing::new(key_pem))
+    }
+
     /// Generates a pair that is never stored.
     pub(crate) fn ephemeral() -> Result<Self, IdentityError> {
-        let name = Path::new(KEY_FILE);
-        let key_pem = generate_key()?;
-        let certificate_pem = self_signed(name, &key_pem)?;
+        Self::with_new_certificate(Path::new(KEY_FILE), &generate_key()?)
+    }
+
+    fn with_new_certificate(name: &Path, key_pem: &str) -> Result<Self, IdentityError> {
+        let certificate_pem = self_signed(name, key_pem)?;
 
         Self::from_pem(certificate_pem.as_bytes(), key_pem.as_bytes())
             .map_err(|e| IdentityError::damaged(name, e))

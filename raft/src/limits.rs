@@ -119,6 +119,11 @@ pub const SNAPSHOT_INSTALL_MS: u64 = 120_000;
 pub const APPLY_ENTRIES_MAX: usize = 256;
 /// A write to the state takes no more entries once it reaches this size.
 pub const APPLY_BYTES_MAX: usize = 8 << 20;
+/// A follower accepts no more entries while this many bytes are committed but not applied, because
+/// openraft holds those in memory.
+pub const UNAPPLIED_BYTES_MAX: u64 = 64 << 20;
+/// How long a recovery waits for the old members to report that its node was removed.
+pub const RECOVERY_POLL_MS: u64 = 1_800;
 /// Snapshot chunks read ahead of the stream.
 pub const SNAPSHOT_CHUNKS_QUEUED: usize = 2;
 /// Maximum files in a received snapshot.

@@ -7,6 +7,8 @@
 //! this node. The other members must rejoin as new nodes. The second entry records them, so that the
 //! cluster can [fence] them later.
 
+mod removal_check;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -104,6 +106,10 @@ pub struct SurvivingNode {
     /// The revision and time after that entry.
     applied: AppliedInfo,
     members: BTreeMap<NodeId, Member>,
+    /// The log index of that membership.
+    membership_index: u64,
+    /// The ID of the last earlier recovery, or 0.
+    last_recovery: u64,
     cluster_version: u32,
     is_non_voter: bool,
     is_fenced: bool,
@@ -156,6 +162,8 @@ impl SurvivingNode {
             last_log_id,
             applied: found.applied,
             members: members.collect(),
+            membership_index: found.membership.log_id().map_or(0, |id| id.index()),
+            last_recovery: found.last_recovery,
             cluster_version: found.cluster_version,
             is_non_voter,
             is_fenced,
@@ -391,7 +399,7 @@ fn is_non_voter(membership: &Membership, id: NodeId, was_non_voter: bool) -> boo
     has_role || (was_non_voter && !votes)
 }
 
-/// Advances the revision, time, version and membership over the unapplied entries.
+/// Advances the revision, time, version, last recovery and membership over the unapplied entries.
 async fn replay(found: &mut Inspection, last: LogId) -> io::Result<()> {
     let applied = &mut found.applied;
     // An empty state has index 0 too, and needs the membership at that index.
@@ -416,6 +424,9 @@ async fn replay(found: &mut Inspection, last: LogId) -> io::Result<()> {
                 applied.time_ms = applied.time_ms.max(command.time_ms);
                 applied.time_ahead_ms = command.time_ahead_ms;
                 found.cluster_version = found.cluster_version.max(command.format);
+                found.last_recovery = found
+                    .last_recovery
+                    .max(removal_check::last_recovery_in(&command));
             }
         }
     }

@@ -3,9 +3,21 @@
 
 use std::{io, path::Path};
 
-use crate::{files, identity, limits::REMOVAL_CLUSTER_VERSION};
+use tonic::Status;
+
+use crate::{files, identity, limits::REMOVAL_CLUSTER_VERSION, peer_server::committed_removal};
 
 const FILE: &str = "removed";
+
+/// Returns whether a peer's rejection shows that a node's own cluster committed its removal, given
+/// that node's last membership and recovery. A recovered node, or one that was started from an old
+/// disk, also reports its peers as removed. That must not be stored, because they may be needed as
+/// voters or as the next survivor.
+pub(crate) fn is_proven(rejection: &Status, membership_index: u64, last_recovery: u64) -> bool {
+    committed_removal(rejection).is_some_and(|removal| {
+        removal.membership_index >= membership_index && removal.last_recovery == last_recovery
+    })
+}
 
 pub(crate) fn store(data_dir: &Path) -> io::Result<()> {
     // The node may have missed the raise, and earlier releases would ignore the file.

@@ -1,5 +1,7 @@
 //! Every RocksDB option that Tenure relies on, with its reason. No other module sets options.
 
+use std::path::Path;
+
 use openraft::EntryPayload;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions, DB,
@@ -126,6 +128,11 @@ pub fn inspect_options() -> Result<Options, rocksdb::Error> {
     table.set_partition_filters(true);
     options.set_block_based_table_factory(&table);
     Ok(options)
+}
+
+/// Opens a database with [`inspect_options`].
+pub(crate) fn open_read_only(dir: &Path) -> Result<DB, rocksdb::Error> {
+    DB::open_for_read_only(&inspect_options()?, dir, false)
 }
 
 /// Returns an empty batch with enough capacity for the contents of large entries, so that they are

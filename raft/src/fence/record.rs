@@ -23,6 +23,13 @@ pub(crate) fn put(recovery: &Recovery) -> Op {
     }
 }
 
+/// Returns the ID of the recovery that is stored under `key`, if it is such a key.
+pub(crate) fn id_in_key(key: &[u8]) -> Option<u64> {
+    Some(u64::from_be_bytes(
+        key.strip_prefix(RANGE.0)?.try_into().ok()?,
+    ))
+}
+
 /// Returns all recoveries, oldest first.
 pub(crate) fn read_all(view: &View) -> Result<Vec<Recovery>, ViewError> {
     let mut recoveries = Vec::new();

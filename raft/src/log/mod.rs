@@ -118,6 +118,14 @@ impl LogStore {
         self.inner.memory().sizes.purge_point_for(bytes)
     }
 
+    /// Returns the approximate size of the committed entries after `index`.
+    pub fn committed_bytes_after(&self, index: u64) -> u64 {
+        let memory = self.inner.memory();
+        let committed = memory.committed.map_or(0, |id| id.index());
+
+        memory.sizes.bytes_between(index, committed)
+    }
+
     /// Returns when the last vote became durable, and how long that took.
     pub fn last_vote_sync(&self) -> Option<(Instant, Duration)> {
         self.inner.memory().vote_sync

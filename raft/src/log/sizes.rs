@@ -47,6 +47,17 @@ impl Sizes {
         self.0.retain(|block| block.last_index > index);
     }
 
+    /// Returns the size of the blocks that end after the index `after`, and no later than `upto`.
+    pub fn bytes_between(&self, after: u64, upto: u64) -> u64 {
+        self.0
+            .iter()
+            .rev()
+            .take_while(|block| block.last_index > after)
+            .filter(|block| block.last_index <= upto)
+            .map(|block| block.bytes)
+            .sum()
+    }
+
     /// Returns the last index to purge so that at most `bytes` remain; `None` if they fit already.
     pub fn purge_point_for(&self, bytes: u64) -> Option<u64> {
         let mut total = 0;
@@ -61,6 +72,16 @@ impl Sizes {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_entries_in_a_range_are_counted() {
+        let mut sizes = Sizes::default();
+        (1..=100).for_each(|index| sizes.add(index, 1 << 20));
+
+        assert_eq!(sizes.bytes_between(20, 60), 40 << 20);
+        assert_eq!(sizes.bytes_between(60, 60), 0);
+        assert_eq!(sizes.bytes_between(61, 60), 0);
+    }
 
     #[test]
     fn the_purge_point_leaves_at_most_the_given_bytes() {

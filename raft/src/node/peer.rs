@@ -4,12 +4,13 @@ use std::{path::Path, sync::atomic::Ordering};
 
 use bytes::Bytes;
 use openraft::Raft;
+use tenure_platform::limit;
 use tenure_proto::internal as wire;
 use tonic::Status;
 
 use super::Node;
 use crate::{
-    limits::{CLUSTER_VERSION, FORMAT},
+    limits::{CLUSTER_VERSION, FORMAT, UNAPPLIED_BYTES_MAX},
     peer_server::{PeerHandler, async_trait},
     state::StateMachine,
     types::{LogId, NodeId, TypeConfig, Vote},
@@ -53,6 +54,12 @@ impl PeerHandler for Node {
 
     fn disk_stalled(&self) -> bool {
         self.is_disk_stalled()
+    }
+
+    fn has_apply_backlog(&self) -> bool {
+        self.core().is_some_and(|core| {
+            core.log.committed_bytes_after(core.state.applied().index) > limit!(UNAPPLIED_BYTES_MAX)
+        })
     }
 
     /// Stops the node permanently. Having lost log entries, it may have lost votes as well, so it
@@ -121,6 +128,7 @@ impl PeerHandler for Node {
             api_address: self.shared.config.api_address.clone(),
             found: Vec::new(),
             disk_stalled: self.is_disk_stalled(),
+            apply_backlog: self.has_apply_backlog(),
             started_ns: self.shared.started_ns,
             snapshot_schedules: self
                 .shared

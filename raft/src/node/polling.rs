@@ -129,6 +129,7 @@ impl Node {
         Ok(PeerSample {
             own_addresses: self.own_addresses_in(&response),
             disk_stalled: response.disk_stalled,
+            apply_backlog: response.apply_backlog,
             wall_ms: response.wall_clock_ms,
             at: core.clock.boottime(),
             unsealed: response.unsealed,

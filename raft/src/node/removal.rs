@@ -13,11 +13,7 @@ use tokio::{sync::OnceCell, time::timeout};
 use tonic::Status;
 
 use super::{Core, Lifecycle, Node};
-use crate::{
-    limits::REMOVAL_CLUSTER_VERSION,
-    peer_server::{committed_removal, reports_removal},
-    removal,
-};
+use crate::{limits::REMOVAL_CLUSTER_VERSION, peer_server::reports_removal, removal};
 
 /// How long a leader must keep reporting this node's removal before the node accepts it. One report
 /// is not enough, because a node that has just joined may not be known yet.
@@ -56,7 +52,7 @@ impl RemovalTracker {
 }
 
 impl Node {
-    /// On the leader, identifies the membership if it is committed and lacks this key.
+    /// Identifies the membership if it is committed and lacks this key.
     pub(super) fn describe_removal(&self, public_key: &[u8]) -> Option<CommittedRemoval> {
         let core = self.core()?;
         if core.state.cluster_version() < REMOVAL_CLUSTER_VERSION {
@@ -121,18 +117,10 @@ impl Node {
         }
     }
 
-    /// Returns whether a report shows that this node's own cluster committed its removal. A recovered
-    /// node, or one that was started from an old disk, also reports its peers as removed. That must
-    /// not outlast a restart, because this node may be needed as a voter or as the next survivor.
     fn is_permanent(&self, core: &Core, report: &Status) -> bool {
-        let Some(removal) = committed_removal(report) else {
-            return false;
-        };
         let own_index = core.membership().log_id().map_or(0, |id| id.index());
 
-        removal.membership_index >= own_index
-            && self
-                .last_recovery()
-                .is_ok_and(|own| own == removal.last_recovery)
+        self.last_recovery()
+            .is_ok_and(|last_recovery| removal::is_proven(report, own_index, last_recovery))
     }
 }

@@ -28,6 +28,8 @@ pub(crate) struct PeerSample {
     pub leads: Option<bool>,
     /// Whether an fsync of its log is overdue.
     pub disk_stalled: bool,
+    /// Whether it accepts no more entries until it has applied its committed ones.
+    pub apply_backlog: bool,
     /// Addresses at which the peer has reached this node.
     pub own_addresses: Vec<String>,
     /// The names of its snapshot schedules.

@@ -256,15 +256,17 @@ impl Node {
 
     /// Returns whether this leader is what prevents the entry at `index` from committing: the entry
     /// exists and enough other voters respond to form a quorum on their own, but too few of them
-    /// have the entry or are receiving log data.
+    /// have the entry, are receiving log data, or have paused that to apply their backlog.
     fn is_replication_blocked(&self, core: &Core, index: u64) -> bool {
         let voters = core.voters();
         let progress = self.shared.peers.progress();
         let responding = voters
             .iter()
-            .filter(|id| self.recent_sample(core, **id).is_some());
-        let receiving = responding.clone().filter(|id| {
-            !progress.lacks_entry(**id, index) || progress.received_within(**id, PROGRESS_AGE_MAX)
+            .filter_map(|id| Some((*id, self.recent_sample(core, *id)?)));
+        let receiving = responding.clone().filter(|(id, sample)| {
+            sample.apply_backlog
+                || !progress.lacks_entry(*id, index)
+                || progress.received_within(*id, PROGRESS_AGE_MAX)
         });
         let quorum = voters.len() / 2 + 1;
         index <= core.log.last_index()

@@ -28,7 +28,8 @@ use crate::{
 
 /// Set on a rejection when the leader knows that the caller has been removed.
 const REMOVED_HEADER: &str = "x-tenure-removed";
-/// Accompanies that header once the removal is committed.
+/// Set by any member whose committed membership lacks the caller. Release 0.6.0 sets it only on the
+/// leader.
 const COMMITTED_REMOVAL_HEADER: &str = "x-tenure-committed-removal-bin";
 /// Set on the rejection of a member that a recovery removed, once a fence is requested.
 const FENCE_HEADER: &str = "x-tenure-fence-bin";
@@ -46,7 +47,7 @@ pub(crate) fn reports_removal(status: &Status) -> bool {
     status.code() == Code::PermissionDenied && status.metadata().contains_key(REMOVED_HEADER)
 }
 
-/// Returns the details of such a report, if the leader sent any.
+/// Returns the committed membership that a rejection refers to, if it names one.
 pub(crate) fn committed_removal(status: &Status) -> Option<CommittedRemoval> {
     let encoded = status.metadata().get_bin(COMMITTED_REMOVAL_HEADER)?;
     CommittedRemoval::decode(encoded.to_bytes().ok()?).ok()
@@ -169,9 +170,11 @@ impl GuardLayer {
             Some(_) => "the caller's key is not in the cluster membership known to the target node",
         };
         let mut status = Status::permission_denied(message);
-        if self.check_cluster(headers).is_ok() && self.handler.leads_quorum() {
-            let yes = AsciiMetadataValue::from_static("yes");
-            status.metadata_mut().insert(REMOVED_HEADER, yes);
+        if self.check_cluster(headers).is_ok() {
+            if self.handler.leads_quorum() {
+                let yes = AsciiMetadataValue::from_static("yes");
+                status.metadata_mut().insert(REMOVED_HEADER, yes);
+            }
 
             if let Some(removal) = self.handler.committed_removal(&key.0) {
                 let encoded = BinaryMetadataValue::from_bytes(&removal.encode_to_vec());

@@ -63,6 +63,11 @@ pub trait PeerHandler: Send + Sync + 'static {
     fn follower_state(&self) -> FollowerState;
     /// Returns whether an fsync of the log is overdue.
     fn disk_stalled(&self) -> bool;
+    /// Returns whether this node must apply committed entries before it accepts more. Uncommitted
+    /// entries must not count, because their commit can depend on later ones.
+    fn has_apply_backlog(&self) -> bool {
+        false
+    }
     /// Called when the log lacks an entry that this node has acknowledged to its current leader.
     fn log_reverted(&self, acknowledged: LogId);
     /// Returns a quorum-confirmed index that covers every write acknowledged before member `from`

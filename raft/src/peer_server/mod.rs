@@ -27,6 +27,7 @@ pub(crate) use self::{
 pub use tonic::async_trait;
 
 mod accept;
+mod append_requests;
 mod guard;
 mod handler;
 mod heartbeat;

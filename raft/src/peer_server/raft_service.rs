@@ -5,7 +5,7 @@
 use std::{pin::Pin, sync::Arc};
 
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
-use openraft::{async_runtime::WatchReceiver, raft::AppendEntriesRequest};
+use openraft::async_runtime::WatchReceiver;
 use tenure_proto::internal::{
     AppendRequest, AppendResponse, HandOverRequest, HandOverResponse, PeerStatusRequest,
     PeerStatusResponse, ReadIndexRequest, ReadIndexResponse, SnapshotChunk, SnapshotResponse,
@@ -15,7 +15,9 @@ use tenure_proto::internal::{
 use tonic::{Extensions, Request, Response, Status, Streaming, metadata::MetadataValue};
 
 use super::{
-    HEARTBEAT_HEADER, PeerHandler, PeerIdentity, PeerKey, RaftHandle, heartbeat,
+    HEARTBEAT_HEADER, PeerHandler, PeerIdentity, PeerKey, RaftHandle,
+    append_requests::{AppendRequests, disk_stalled_status},
+    heartbeat,
     receive::SnapshotReceiver,
 };
 use crate::{
@@ -52,7 +54,7 @@ impl CallingMember {
         }
     }
 
-    fn record_leader_contact(&self) {
+    pub(super) fn record_leader_contact(&self) {
         self.peers.progress().record_leader_contact(self.node_id);
     }
 
@@ -126,12 +128,6 @@ pub(super) fn raft_stopped_status(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("Raft has stopped on this node: {error}"))
 }
 
-/// Returns the status with which a node rejects new streams and heartbeats while its disk is stalled.
-/// Entries would accumulate in memory, and the leader must not count this node towards its quorum.
-fn disk_stalled_status() -> Status {
-    Status::unavailable("an fsync on this node is overdue")
-}
-
 /// Returns the vote of the leader that transfers leadership to `candidate`, if this node follows it.
 /// A transfer's target campaigns in the term after that leader's, and a term has only one leader.
 async fn transferring_leader(raft: &RaftHandle, candidate: Vote) -> Result<Option<Vote>, Status> {
@@ -155,48 +151,6 @@ fn omit_other_non_voters(status: &mut PeerStatusResponse, caller: NodeId) {
         .retain(|id, node| !node.non_voter || *id == caller || is_voter(*id));
     let is_listed = |key: &[u8]| membership.nodes.values().any(|node| node.public_key == key);
     status.found.retain(|found| is_listed(&found.public_key));
-}
-
-/// Yields an append stream's requests up to the first one that is invalid or arrives while
-/// `is_stalled`. Its error is sent to `failure`.
-fn accepted_requests(
-    inbound: Streaming<AppendRequest>,
-    caller: CallingMember,
-    is_stalled: impl Fn() -> bool + Send + Sync + 'static,
-    failure: tokio::sync::oneshot::Sender<Status>,
-) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static {
-    stream::unfold((inbound, caller, is_stalled, failure), |state| async move {
-        let (mut inbound, caller, is_stalled, failure) = state;
-        let accept = |message: AppendRequest| {
-            caller.check()?;
-            let rpc = wire::append_request_from_proto(message).map_err(codec_error_status)?;
-            caller.check_owns_vote(&rpc.vote)?;
-            if !rpc.vote.committed {
-                return Err(Status::invalid_argument("only a leader may append entries"));
-            }
-
-            caller.record_leader_contact();
-            if is_stalled() {
-                Err(disk_stalled_status())
-            } else {
-                Ok(rpc)
-            }
-        };
-
-        let next = match inbound.message().await {
-            Ok(Some(message)) => accept(message),
-            Ok(None) => return None,
-            Err(status) => Err(status),
-        };
-        match next {
-            Ok(rpc) => Some((rpc, (inbound, caller, is_stalled, failure))),
-            Err(status) => {
-                // The send fails only if the caller has disconnected.
-                let _ = failure.send(status);
-                None
-            }
-        }
-    })
 }
 
 /// Serves one ReadIndex request.
@@ -236,9 +190,13 @@ impl RaftService for Service {
 
         let is_heartbeat = request.metadata().contains_key(HEARTBEAT_HEADER);
         let (failure, failed) = tokio::sync::oneshot::channel();
-        let handler = Arc::clone(&self.handler);
-        let is_stalled = move || is_heartbeat && handler.disk_stalled();
-        let requests = accepted_requests(request.into_inner(), caller, is_stalled, failure);
+        let requests = AppendRequests {
+            inbound: request.into_inner(),
+            caller,
+            handler: Arc::clone(&self.handler),
+            is_heartbeat,
+        }
+        .into_stream(failure);
 
         let results = if is_heartbeat {
             let handler = Arc::clone(&self.handler);

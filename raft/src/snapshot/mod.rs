@@ -31,7 +31,7 @@ pub use self::{
 };
 use crate::{
     database_dir::{self, is_snapshot_file, is_table, parse_number},
-    files,
+    files, rocks,
     state::{
         error::StateError,
         generation::{Generation, inspect},
@@ -218,7 +218,7 @@ fn move_dir(from: &Path, to: &Path, snapshots_dir: &Path) -> io::Result<()> {
 }
 
 fn read_meta(dir: &Path, cluster_id: &[u8; 16]) -> Result<SnapshotMeta, StateError> {
-    let (applied, membership) = inspect(dir, cluster_id)?;
+    let (applied, membership) = inspect(&rocks::open_read_only(dir)?, cluster_id)?;
     Ok(SnapshotMeta {
         last_log_id: applied.log_id,
         last_membership: membership,

@@ -2,7 +2,7 @@
 //! one and retires the old one, whose files are deleted when its last view is dropped.
 
 use std::{
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::atomic::{AtomicBool, Ordering},
 };
 
@@ -235,18 +235,17 @@ pub(crate) fn read_membership(db: &DB) -> Result<StoredMembership, ViewError> {
     Ok(codec::stored_membership_from_proto(&stored)?)
 }
 
-/// Reads the applied position and membership from a snapshot directory.
+/// Reads the applied position and membership from a snapshot.
 pub(crate) fn inspect(
-    dir: &Path,
+    db: &DB,
     cluster_id: &[u8; 16],
 ) -> Result<(AppliedRecord, StoredMembership), StateError> {
-    let db = DB::open_for_read_only(&rocks::inspect_options()?, dir, false)?;
     match db.get(keys::CLUSTER)? {
         Some(found) => check_cluster(&found, cluster_id)?,
         None => return Err(StateError::OtherCluster),
     }
     let applied = read_applied(|key| db.get(key))?;
-    Ok((applied, read_membership(&db)?))
+    Ok((applied, read_membership(db)?))
 }
 
 fn check_cluster(found: &[u8], cluster_id: &[u8; 16]) -> Result<(), StateError> {

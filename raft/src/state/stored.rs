@@ -2,16 +2,33 @@
 
 use std::path::Path;
 
-use rocksdb::DB;
-
 use super::{AppliedRecord, StateError, generation, keys, open};
-use crate::{database_dir, files, rocks, snapshot, types::StoredMembership};
+use crate::{database_dir, fence::record, files, rocks, snapshot, types::StoredMembership};
 
 /// The position of a state or a snapshot on disk. The default stands for an empty or missing one.
 #[derive(Default)]
 pub(crate) struct StoredState {
     pub applied: AppliedRecord,
     pub membership: StoredMembership,
+    /// The ID of its last recovery, or 0.
+    pub last_recovery: u64,
+}
+
+impl StoredState {
+    fn read(dir: &Path, cluster_id: &[u8; 16]) -> Result<Self, StateError> {
+        let db = rocks::open_read_only(dir)?;
+        let (applied, membership) = generation::inspect(&db, cluster_id)?;
+
+        let mut rows = db.raw_iterator();
+        rows.seek_for_prev(record::RANGE.1);
+        rows.status()?;
+
+        Ok(Self {
+            applied,
+            membership,
+            last_recovery: rows.key().and_then(record::id_in_key).unwrap_or(0),
+        })
+    }
 }
 
 /// The state and the snapshot that [`super::State::open`] would find.
@@ -37,19 +54,12 @@ fn read_state(state_dir: &Path, cluster_id: &[u8; 16]) -> Result<StoredState, St
     let dir = state_dir.join(open::generation_name(number));
 
     // A state that was never flushed has no rows, not even its cluster's ID.
-    let is_flushed = dir.is_dir()
-        && DB::open_for_read_only(&rocks::inspect_options()?, &dir, false)?
-            .get(keys::APPLIED)?
-            .is_some();
+    let is_flushed = dir.is_dir() && rocks::open_read_only(&dir)?.get(keys::APPLIED)?.is_some();
     if !is_flushed {
         return Ok(StoredState::default());
     }
 
-    let (applied, membership) = generation::inspect(&dir, cluster_id)?;
-    Ok(StoredState {
-        applied,
-        membership,
-    })
+    StoredState::read(&dir, cluster_id)
 }
 
 /// Returns the newest snapshot that is complete and usable.
@@ -63,11 +73,7 @@ fn read_snapshot(snapshots_dir: &Path, cluster_id: &[u8; 16]) -> Result<StoredSt
         .filter(|name| {
             snapshot::is_complete_name(name) && database_dir::is_own(&snapshots_dir.join(name))
         })
-        .filter_map(|name| generation::inspect(&snapshots_dir.join(name), cluster_id).ok())
-        .map(|(applied, membership)| StoredState {
-            applied,
-            membership,
-        })
+        .filter_map(|name| StoredState::read(&snapshots_dir.join(name), cluster_id).ok())
         .max_by_key(|stored| stored.applied.log_id);
 
     Ok(newest.unwrap_or_default())

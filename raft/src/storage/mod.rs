@@ -38,6 +38,8 @@ pub(crate) struct Inspection {
     pub membership: StoredMembership,
     /// The cluster version at that position.
     pub cluster_version: u32,
+    /// The ID of the last recovery up to that position, or 0.
+    pub last_recovery: u64,
     /// The last entry in the state or the log.
     pub last: Option<LogId>,
     pub vote: Option<Vote>,
@@ -92,6 +94,7 @@ pub(crate) async fn inspect(
         applied: newest.applied.info(),
         membership: newest.membership,
         cluster_version: newest.applied.cluster_version,
+        last_recovery: newest.last_recovery,
         last,
         vote: bounds.vote,
         log,

@@ -181,7 +181,13 @@ impl Guard<'_> {
             created
                 .await
                 .map_err(|error| error.to_string())?
-                .map_err(|error| format!("failed to store the founder key: {error}"))?
+                .map_err(|error| {
+                    let path = founding.data_dir.join(FOUNDER_KEY_FILE);
+                    format!(
+                        "failed to store the founder key {}: {error}",
+                        path.display()
+                    )
+                })?
         };
 
         let cluster_id = founding.node.cluster_id();

@@ -1,4 +1,4 @@
-//! `tenure operator raft recover`: works offline on the data directory of a stopped server.
+//! `tenure operator raft recover`: works on the data directory of a stopped server.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
@@ -47,9 +47,15 @@ const REMOVED_WARNING: &str = "\
 
 pub(crate) async fn run(args: RecoverArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let failed = |error: &dyn std::fmt::Display| Failure::local(format!("Error: {error}"));
-    let survivor = SurvivingNode::open(&args.data_dir)
+    let mut survivor = SurvivingNode::open(&args.data_dir)
         .await
         .map_err(|e| failed(&e))?;
+
+    if let Err(error) = survivor.check_removal_with_peers().await {
+        context.console.line(&format!(
+            "Warning: failed to ask the other members whether this server was removed: {error}\n"
+        ))?;
+    }
 
     context.console.line(&describe(&survivor))?;
     if !args.yes && !is_confirmed(survivor.name()).await? {

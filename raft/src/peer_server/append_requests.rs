@@ -1,0 +1,85 @@
+//! Validates the requests of an append stream, and passes them on no faster than this node can
+//! apply them. Heartbeats must never wait here.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::{Stream, stream};
+use openraft::raft::AppendEntriesRequest;
+use tenure_platform::reached;
+use tenure_proto::internal::AppendRequest;
+use tokio::{sync::oneshot, time::sleep};
+use tonic::{Status, Streaming};
+
+use super::{
+    PeerHandler,
+    raft_service::{CallingMember, codec_error_status},
+};
+use crate::{network::wire, types::TypeConfig};
+
+const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The receiving end of one append stream.
+pub(super) struct AppendRequests {
+    pub inbound: Streaming<AppendRequest>,
+    pub caller: CallingMember,
+    pub handler: Arc<dyn PeerHandler>,
+    pub is_heartbeat: bool,
+}
+
+impl AppendRequests {
+    /// Yields the requests up to the first one that is rejected. Its error is sent to `failure`.
+    pub fn into_stream(
+        self,
+        failure: oneshot::Sender<Status>,
+    ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static {
+        stream::unfold((self, failure), |(mut requests, failure)| async move {
+            match requests.next(&failure).await {
+                Ok(rpc) => Some((rpc?, (requests, failure))),
+                Err(status) => {
+                    // The send fails only if the caller has disconnected.
+                    let _ = failure.send(status);
+                    None
+                }
+            }
+        })
+    }
+
+    async fn next(
+        &mut self,
+        failure: &oneshot::Sender<Status>,
+    ) -> Result<Option<AppendEntriesRequest<TypeConfig>>, Status> {
+        let Some(message) = self.inbound.message().await? else {
+            return Ok(None);
+        };
+
+        while !message.entries.is_empty() && self.handler.has_apply_backlog() {
+            reached("entries wait for apply");
+            sleep(BACKLOG_POLL_INTERVAL).await;
+
+            // The leader replaces a stream that stays silent.
+            if failure.is_closed() {
+                return Ok(None);
+            }
+        }
+
+        self.caller.check()?;
+        let rpc = wire::append_request_from_proto(message).map_err(codec_error_status)?;
+        self.caller.check_owns_vote(&rpc.vote)?;
+        if !rpc.vote.committed {
+            return Err(Status::invalid_argument("only a leader may append entries"));
+        }
+
+        self.caller.record_leader_contact();
+        if self.is_heartbeat && self.handler.disk_stalled() {
+            return Err(disk_stalled_status());
+        }
+
+        Ok(Some(rpc))
+    }
+}
+
+/// Returns the status with which a node rejects new streams and heartbeats while its disk is stalled.
+/// Entries would accumulate in memory, and the leader must not count this node towards its quorum.
+pub(super) fn disk_stalled_status() -> Status {
+    Status::unavailable("an fsync on this node is overdue")
+}
