@@ -132,6 +132,15 @@ impl Counter {
         work.share = share;
     }
 
+    /// Sets the totals of a scan that runs elsewhere.
+    pub(crate) fn set_scanned(&self, done: u64, share: f64) {
+        *self.lock() = Work {
+            done,
+            pages: 1,
+            share: Some(share),
+        };
+    }
+
     /// Wraps `reader` to count the bytes read. The count restarts, because a retry rereads them.
     pub(crate) fn track<R>(&self, reader: R) -> CountingReader<R> {
         self.lock().done = 0;

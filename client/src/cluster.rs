@@ -217,6 +217,19 @@ impl Client {
         Ok(status)
     }
 
+    /// Starts a comparison of all members' states, or joins the running one. It has finished once
+    /// [`Self::state_check`] returns a `last` check with at least the returned ID.
+    pub async fn start_state_check(&self) -> Result<u64, Error> {
+        let request = v1::StartStateCheckRequest {};
+        Ok(self.invoke(Idempotency::Repeatable, request).await?.id)
+    }
+
+    /// Returns the running state check and the last finished one.
+    pub async fn state_check(&self) -> Result<v1::GetStateCheckResponse, Error> {
+        self.invoke(Idempotency::Repeatable, v1::GetStateCheckRequest {})
+            .await
+    }
+
     /// Returns the metrics of the node at the first address, in the OpenMetrics text format.
     pub async fn metrics(&self) -> Result<String, Error> {
         let request = v1::GetMetricsRequest {};

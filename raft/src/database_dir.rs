@@ -5,7 +5,7 @@ use std::{io, path::Path};
 
 use fs_err as fs;
 
-use crate::files;
+use crate::{damage, files};
 
 /// Returns the subdirectories of `parent` that Tenure created, and warns about its other entries,
 /// except `own_files`.
@@ -109,7 +109,10 @@ pub(crate) fn is_snapshot_file(name: &str) -> bool {
 
 fn is_database_file(name: &str) -> bool {
     is_snapshot_file(name)
-        || matches!(name, "IDENTITY" | "LOCK")
+        || matches!(
+            name,
+            "IDENTITY" | "LOCK" | damage::FILE | damage::STAGED_FILE
+        )
         || is_numbered(name, "", ".log")
         || is_numbered(name, "", ".dbtmp")
         || is_numbered(name, "OPTIONS-", ".dbtmp")

@@ -12,6 +12,8 @@ pub const NON_VOTER_CLUSTER_VERSION: u32 = 6;
 pub const FENCE_CLUSTER_VERSION: u32 = 7;
 /// The cluster version from which a member stores its removal.
 pub const REMOVAL_CLUSTER_VERSION: u32 = 8;
+/// The cluster version from which the members compare their states.
+pub const STATE_CHECK_CLUSTER_VERSION: u32 = 9;
 /// The `format` of a non-voter's join request. An earlier release rejects it, where it would otherwise
 /// ignore the role and make the node a voter.
 pub const NON_VOTER_JOIN_FORMAT: u32 = 2;
@@ -115,6 +117,8 @@ pub const MEMBERSHIP_QUERY_INTERVAL_MS: u64 = 1_000;
 pub const APPEND_STALL_MS: u64 = 2_500;
 /// Timeout for installing a fully received snapshot.
 pub const SNAPSHOT_INSTALL_MS: u64 = 120_000;
+/// Extends that timeout for each chunk, so that a disk that reads 10 MiB/s can verify the snapshot.
+pub const SNAPSHOT_VERIFY_CHUNK_MS: u64 = 50;
 /// Maximum entries applied in one write to the state.
 pub const APPLY_ENTRIES_MAX: usize = 256;
 /// A write to the state takes no more entries once it reaches this size.
@@ -159,3 +163,20 @@ pub const RESTORE_BYTES_MAX: u64 = 256 << 30;
 pub const RESTORE_DISK_FREE_BYTES: u64 = 64 << 20;
 /// Size of each SST file that a restore writes.
 pub const RESTORE_TABLE_BYTES: u64 = 64 << 20;
+
+// -------------------------------------------------------------------- state checks
+
+/// A scan reads this much with one iterator, so that it never pins obsolete files for long.
+pub const CHECK_STEP_BYTES: u64 = 1 << 20;
+/// The highest rate of a scan.
+pub const CHECK_BYTES_PER_SECOND: u64 = 16 << 20;
+/// A scan stops when the disk has less free space, because it retains overwritten rows.
+pub const CHECK_DISK_FREE_BYTES: u64 = 256 << 20;
+/// A check stops waiting for a member that responds, but makes no progress for this long.
+pub const CHECK_STALL_MS: u64 = 120_000;
+/// A check stops waiting for a member whose status has been unknown for this long.
+pub const CHECK_SILENCE_MS: u64 = 5_000;
+/// An automatic check starts only after the active node and the members were the same for this long.
+pub const CHECK_SETTLE_MS: u64 = 15_000;
+/// The delay before an incomplete check is repeated, and before a single node's first check.
+pub const CHECK_RETRY_MS: u64 = 3_600_000;

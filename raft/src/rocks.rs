@@ -6,7 +6,7 @@ use openraft::EntryPayload;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions, DB,
     DBCompressionType, DBRecoveryMode, Env, FlushOptions, InfoLogger, LogLevel, Options,
-    WriteBatch, WriteOptions, properties, statistics::StatsLevel,
+    ReadOptions, WriteBatch, WriteOptions, properties, statistics::StatsLevel,
 };
 use tenure_platform::is_simulated;
 
@@ -190,6 +190,18 @@ pub(crate) fn compact_deleted_rows(rewrites_last_level: bool) -> CompactOptions 
     options
 }
 
+/// Stops or resumes automatic compactions. While they are stopped, their backlog stalls no write.
+pub(crate) fn set_compactions_paused(db: &DB, is_paused: bool) -> Result<(), rocksdb::Error> {
+    db.set_options(&[("disable_auto_compactions", &is_paused.to_string())])
+}
+
+/// Returns the options for a seek that fails as incomplete instead of skipping deleted rows.
+pub(crate) fn read_one_row() -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.set_max_skippable_internal_keys(1);
+    options
+}
+
 /// Starts a flush of the log in the background, unless flushes or compactions are behind. In a
 /// simulation, always flushes and waits.
 ///
@@ -229,7 +241,8 @@ fn common_options() -> Result<Options, rocksdb::Error> {
     let mut options = Options::default().get_options_from_string(option_string)?;
 
     options.create_if_missing(true);
-    // Verify checksums on every read, and stop writes after a background error.
+    // Verify checksums on every read, and stop writes after a background error. The state exempts
+    // damage that a compaction finds; see `state/integrity.rs`.
     options.set_paranoid_checks(true);
     // Values are encrypted, so they do not compress.
     options.set_compression_type(DBCompressionType::None);

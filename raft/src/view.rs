@@ -2,6 +2,7 @@
 //! (state database), and all its reads fail after a snapshot install replaces that generation.
 
 mod applied_scan;
+mod checked_reads;
 
 use std::{
     any::Any,
@@ -156,7 +157,7 @@ impl View {
             Some(Row::Record(record)) => return Ok(Some(record)),
             known => known.is_some(),
         };
-        let stored = self.0.snapshot.get_pinned(key)?;
+        let stored = self.get_stored(key)?;
         let record = stored.map(|stored| decode_record(&stored)).transpose()?;
         let fits = |record: &Record| record.value.len() <= read_memo::VALUE_BYTES_MAX;
         if !knows_revision || record.as_ref().is_some_and(fits) {
@@ -181,7 +182,7 @@ impl View {
             None => {}
         }
 
-        let Some(stored) = self.0.snapshot.get_pinned(key)? else {
+        let Some(stored) = self.get_stored(key)? else {
             self.0.memo.insert(key, Row::Absent);
             return Ok(None);
         };
@@ -280,14 +281,14 @@ impl View {
             keys.push(Bytes::copy_from_slice(key));
             rows.next();
         }
-        rows.status()?;
+        self.check_scan(&rows, start, keys.len())?;
         Ok(keys)
     }
 
     /// Returns whether a record exists. Like [`Self::scan_keys`], it does not add to the rows read.
     pub fn contains_key(&self, key: &[u8]) -> Result<bool, ViewError> {
         self.check_not_replaced()?;
-        Ok(self.0.snapshot.get_pinned(key)?.is_some())
+        Ok(self.get_stored(key)?.is_some())
     }
 
     /// Passes every record from `start` (inclusive) to `end` (exclusive) to `visit`, in key order.
@@ -303,14 +304,18 @@ impl View {
         options.set_readahead_size(BACKUP_READ_AHEAD_BYTES);
         let mut rows = self.0.snapshot.raw_iterator_opt(options);
         rows.seek(start);
+
+        let mut last = Bytes::copy_from_slice(start);
         while let Some((key, value)) = rows.item() {
             self.check_not_replaced()?;
             self.count_rows_read(1);
             let record = decode_record(value).map_err(ViewError::from)?;
-            visit(Bytes::copy_from_slice(key), record)?;
+            last = Bytes::copy_from_slice(key);
+            visit(last.clone(), record)?;
             rows.next();
         }
-        rows.status().map_err(ViewError::from)?;
+
+        self.check_scan(&rows, &last, 1)?;
         Ok(self.check_not_replaced()?)
     }
 
@@ -318,11 +323,7 @@ impl View {
     pub(crate) fn get_uncached(&self, key: &[u8]) -> Result<Option<Record>, ViewError> {
         self.check_not_replaced()?;
         self.count_rows_read(1);
-        match self
-            .0
-            .snapshot
-            .get_pinned_opt(key, uncached_read_options())?
-        {
+        match self.get_stored_with(key, uncached_read_options())? {
             Some(value) => Ok(Some(decode_record(&value)?)),
             None => Ok(None),
         }
@@ -331,7 +332,7 @@ impl View {
     /// Returns the raw bytes of a key whose value has no record header.
     pub(crate) fn get_raw(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
         self.check_not_replaced()?;
-        Ok(self.0.snapshot.get(key)?)
+        Ok(self.get_stored(key)?.map(|stored| stored.to_vec()))
     }
 
     /// Passes each key from `start` on, with its raw bytes, to `visit`, until that returns false.
@@ -342,10 +343,14 @@ impl View {
     ) -> Result<(), ViewError> {
         let mut rows = self.0.snapshot.raw_iterator_opt(uncached_read_options());
         rows.seek(start);
+
+        let mut visited = 0;
         while rows.item().is_some_and(|(key, value)| visit(key, value)) {
+            visited += 1;
             rows.next();
         }
-        Ok(rows.status()?)
+
+        self.check_scan(&rows, start, visited)
     }
 
     fn count_rows_read(&self, rows: usize) {

@@ -894,6 +894,8 @@ impl v1::cluster_service_server::ClusterService for Fake {
         demote_peer(DemotePeerRequest),
         fence(FenceRequest),
         get_fence(GetFenceRequest),
+        start_state_check(StartStateCheckRequest),
+        get_state_check(GetStateCheckRequest),
         step_down(StepDownRequest),
     }
 }

@@ -33,6 +33,7 @@ const SUDO_PATHS: [&str; 28] = [
     "sys/storage/raft/remove-peer",
     "sys/storage/raft/snapshot",
     "sys/storage/raft/snapshot-force",
+    "sys/storage/raft/verify",
 ];
 
 /// Returns whether every operation on an [authorized path](authorized_path) requires `sudo`.
@@ -111,6 +112,7 @@ mod tests {
                 "sys/step-down",
                 "sys/storage/raft/fence",
                 "sys/storage/raft/join-token",
+                "sys/storage/raft/verify",
             ]
         );
     }

@@ -4,6 +4,7 @@ use super::{Action, RequiredAccess};
 use crate::policy::Operation;
 
 const FENCE_PATH: &str = "sys/storage/raft/fence";
+const STATE_CHECK_PATH: &str = "sys/storage/raft/verify";
 
 /// Administrative actions on the cluster or a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +41,10 @@ pub enum Administer {
     Fence,
     /// Read whether those members have stopped.
     ReadFence,
+    /// Compare the members' states.
+    StartStateCheck,
+    /// Read the progress and result of that comparison.
+    ReadStateCheck,
     /// Save a snapshot of the state.
     SaveSnapshot,
     /// Restore a snapshot.
@@ -145,6 +150,12 @@ impl Action for Administer {
                 RequiredAccess::new(Operation::Update, "sys/storage/raft/demote").root_protected()
             }
             Self::Fence => RequiredAccess::new(Operation::Update, FENCE_PATH).root_protected(),
+            Self::StartStateCheck => {
+                RequiredAccess::new(Operation::Update, STATE_CHECK_PATH).root_protected()
+            }
+            Self::ReadStateCheck => {
+                RequiredAccess::new(Operation::Read, STATE_CHECK_PATH).root_protected()
+            }
             Self::ReadFence => RequiredAccess::new(Operation::Read, FENCE_PATH).root_protected(),
             Self::SaveSnapshot => {
                 RequiredAccess::new(Operation::Read, "sys/storage/raft/snapshot").root_protected()

@@ -2,20 +2,22 @@
 
 use std::{
     io,
-    sync::{Mutex, MutexGuard, PoisonError, atomic::AtomicU64},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU64},
     time::{Duration, Instant},
 };
 
 use rocksdb::{DB, Options, WriteBatch};
 
 use super::{keys, memory::LogCache};
-use crate::{codec, rocks, types::LogId};
+use crate::{codec, damage::Damage, rocks, types::LogId};
 
 /// State shared by the handles and the sync thread.
 pub(super) struct Inner {
     pub(super) db: DB,
     /// The options that `db` was opened with, which hold its statistics.
     pub(super) options: Options,
+    /// `None` if the log is open for reading only.
+    pub(super) damage: Option<Arc<Damage>>,
     pub(super) memory: Mutex<LogCache>,
     /// Bytes appended since the last [`super::LogStore::reset_bytes`].
     pub(super) appended_bytes: AtomicU64,

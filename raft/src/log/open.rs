@@ -23,6 +23,7 @@ use super::{
 };
 use crate::{
     codec::{self, CodecError},
+    damage::{self, Damage},
     database_dir, files,
     limits::FORMAT,
     marker::{Mark, Marker},
@@ -108,7 +109,10 @@ impl LogStore {
 
         files::create_private_dir(&log_path)?;
         database_dir::warn_about_other_files(&log_path)?;
-        let db = DB::open(options, &log_path)?;
+
+        let mut options = options.clone();
+        let damage = watch_for_damage(&log_path, &mut options)?;
+        let db = DB::open(&options, &log_path)?;
         files::sync_dir(&log_path)?;
 
         check_or_write_format(&db, &marker)?;
@@ -130,7 +134,8 @@ impl LogStore {
 
         let inner = Arc::new(Inner {
             db,
-            options: options.clone(),
+            options,
+            damage: Some(damage),
             memory: Mutex::new(memory),
             appended_bytes: AtomicU64::new(bytes),
             sync_timer: SyncTimer::default(),
@@ -171,12 +176,31 @@ impl LogReader {
         Ok(Self::new(Arc::new(Inner {
             db,
             options,
+            damage: None,
             memory: Mutex::new(memory),
             appended_bytes: AtomicU64::default(),
             sync_timer: SyncTimer::default(),
             synced_at_open: mark.last,
         })))
     }
+}
+
+/// Fails if damage that an earlier process found is still there. Otherwise makes compactions record
+/// new damage, which stops the node.
+fn watch_for_damage(log_path: &Path, options: &mut Options) -> Result<Arc<Damage>, LogError> {
+    let damage = Arc::new(Damage::load(log_path)?);
+    if damage.is_found() {
+        damage::verify_checksums(&rocks::open_read_only(log_path)?)?;
+        damage.clear()?;
+    }
+
+    let listener = Arc::clone(&damage);
+    damage::on_compaction_damage(options, move |error| {
+        listener.record(&error);
+        false
+    });
+
+    Ok(damage)
 }
 
 /// Keeps other processes from opening the log until the returned file is closed. Fails with

@@ -21,6 +21,7 @@ use tenure_platform::{blocking::spawn_blocking, limit};
 use super::{Inner, keys};
 use crate::{
     codec,
+    damage::is_damage,
     limits::APPEND_BYTES_MAX,
     types::{Entry, LogId, TypeConfig, Vote},
 };
@@ -77,9 +78,15 @@ impl LogReader {
             }
         }
         let inner = Arc::clone(&self.inner);
-        spawn_blocking(move || read_disk(&inner, range, bytes_max))
-            .await
-            .map_err(io::Error::other)?
+        spawn_blocking(move || {
+            read_disk(&inner, range, bytes_max).inspect_err(|error| {
+                if let Some(damage) = inner.damage.as_ref().filter(|_| is_damage(error)) {
+                    damage.record(error);
+                }
+            })
+        })
+        .await
+        .map_err(io::Error::other)?
     }
 
     fn vote(&self) -> Option<Vote> {

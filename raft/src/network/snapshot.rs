@@ -14,24 +14,24 @@ use futures_util::{
     Stream, StreamExt, TryStreamExt, future::BoxFuture, pin_mut, stream::BoxStream,
 };
 use openraft::{
-    RPCTypes, StorageError,
-    errors::{ErrorSource, ReplicationClosed, StreamingError},
+    RPCTypes,
+    errors::{ReplicationClosed, StreamingError, Unreachable},
     raft::SnapshotResponse,
-    type_config::alias::{ErrorSourceOf, SnapshotOf},
+    type_config::alias::SnapshotOf,
 };
 use tenure_proto::internal::{self, SnapshotChunk, snapshot_chunk::Part};
 use tokio::{
     sync::watch,
     time::{Instant, sleep_until},
 };
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::{
     client::{Network, malformed_response},
     wire,
 };
 use crate::{
-    limits::{SNAPSHOT_IDLE_MS, SNAPSHOT_INSTALL_MS},
+    limits::{SNAPSHOT_IDLE_MS, SNAPSHOT_INSTALL_MS, SNAPSHOT_VERIFY_CHUNK_MS},
     peers::TrafficClass,
     snapshot::{SnapshotDir, export, header},
     types::{TypeConfig, Vote},
@@ -73,11 +73,9 @@ pub(super) async fn send(
         .unwrap_or_else(PoisonError::into_inner)
         .take();
     if let Some(error) = read_error {
-        return Err(StorageError::read_snapshot(
-            None,
-            ErrorSourceOf::<TypeConfig>::from_error(&error),
-        )
-        .into());
+        network.log_failure(&format!("failed to read this node's snapshot: {error}"));
+        network.peers.snapshot_failures().notify_one();
+        return Err(Unreachable::new(&error).into());
     }
 
     to_raft_result(network, outcome)
@@ -128,6 +126,10 @@ fn to_raft_result(
             .map_err(|e| malformed_response(&e).into()),
         Err(SendFailure::Closed(closed)) => Err(closed.into()),
         Err(SendFailure::Failed(status)) => {
+            if status.code() == Code::DataLoss {
+                network.peers.snapshot_failures().notify_one();
+            }
+
             let limit = Duration::from_millis(SNAPSHOT_IDLE_MS);
             Err(network
                 .rpc_error(RPCTypes::InstallSnapshot, limit, &status)
@@ -143,8 +145,8 @@ fn to_raft_result(
 enum Progress {
     /// The transport has taken this many chunks.
     Sending(u64),
-    /// All chunks were sent, and the target is installing the snapshot.
-    Sent,
+    /// All of these chunks were sent, and the target is verifying and installing the snapshot.
+    Sent(u64),
 }
 
 /// Resolves when there has been no progress for the current phase's timeout, and returns that
@@ -153,7 +155,7 @@ async fn stalled(mut progress: watch::Receiver<Progress>) -> Duration {
     loop {
         let limit = Duration::from_millis(match *progress.borrow_and_update() {
             Progress::Sending(_) => SNAPSHOT_IDLE_MS,
-            Progress::Sent => SNAPSHOT_INSTALL_MS,
+            Progress::Sent(chunks) => SNAPSHOT_INSTALL_MS + chunks * SNAPSHOT_VERIFY_CHUNK_MS,
         });
         let deadline = Instant::now() + limit;
         tokio::select! {
@@ -203,7 +205,7 @@ impl Stream for Chunks {
             }
             Poll::Ready(None) => {
                 self.inner = None;
-                self.progress.send_replace(Progress::Sent);
+                self.progress.send_replace(Progress::Sent(self.sent));
                 Poll::Ready(None)
             }
         }

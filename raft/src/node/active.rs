@@ -32,6 +32,9 @@ pub enum ActivateError {
     /// This node is not the leader.
     #[error("this node is not the leader")]
     NotLeader,
+    /// This node is about to transfer leadership; see [`Node::is_withdrawn`].
+    #[error("this node's state is damaged or has diverged")]
+    Withdrawn,
     /// The opening entry was not committed.
     #[error("the opening entry was not committed")]
     NotCommitted,
@@ -49,6 +52,9 @@ impl Node {
         let leader = core.leadership().ok_or(ActivateError::NotLeader)?;
         if self.is_active() {
             return Ok(());
+        }
+        if self.is_withdrawn() {
+            return Err(ActivateError::Withdrawn);
         }
         if self.shared.transferring.load(Ordering::Acquire) {
             return Err(ActivateError::NotLeader);

@@ -142,8 +142,14 @@ impl Node {
         let _ = timeout(self.shared.config.timing.lease(), core.raft.vote(request)).await;
     }
 
-    /// Returns the unsealed voters that responded recently, most up to date first.
+    /// Returns the unsealed voters that responded recently, most up to date first. Suspect voters come
+    /// last, and only if this node cannot go on serving.
     pub(super) fn transfer_candidates(&self, core: &Core, target: Option<NodeId>) -> Vec<NodeId> {
+        let accepts_suspects = !self.shared.unsealed.load(Ordering::Acquire)
+            || self.is_disk_stalled()
+            || self.is_blocked()
+            || core.is_leaving_voters();
+
         let metrics = core.raft.server_metrics();
         let membership = metrics.borrow_watched().membership_config.clone();
         let mut transfer_candidates: Vec<_> = membership
@@ -153,8 +159,10 @@ impl Node {
             .filter(|id| target.is_none_or(|target| target == *id))
             .filter_map(|id| Some((id, self.recent_sample(core, id)?)))
             .filter(|(_, sample)| sample.unsealed && !sample.disk_stalled)
+            .filter(|(_, sample)| accepts_suspects || !sample.suspect)
             .collect();
-        transfer_candidates.sort_by_key(|(id, sample)| (Reverse(sample.last_log_index), *id));
+        transfer_candidates
+            .sort_by_key(|(id, sample)| (sample.suspect, Reverse(sample.last_log_index), *id));
         transfer_candidates.into_iter().map(|(id, _)| id).collect()
     }
 

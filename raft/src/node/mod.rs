@@ -36,10 +36,13 @@ mod roles;
 mod sample;
 mod stale_snapshot;
 mod start;
+mod state_check;
+mod state_scan;
 mod status;
 mod survivors;
 mod voter_sets;
 mod watchdog;
+mod withdrawal;
 mod writer;
 
 use std::{
@@ -136,6 +139,18 @@ pub enum StartError {
     /// The log or the state cannot be opened, or has lost data.
     #[error(transparent)]
     Storage(#[from] OpenError),
+    /// A file that the node needs to start is damaged.
+    #[error(
+        "the data in {} is damaged: {error}. Move that directory aside and join the cluster as a new \
+         node, or restore a snapshot if this is the only node",
+        dir.display()
+    )]
+    Damaged {
+        /// The data directory.
+        dir: PathBuf,
+        /// The error that reports the damage.
+        error: OpenError,
+    },
     /// The node has no state of its own, and its directory holds this file of another server.
     #[error(
         "the data directory holds the storage of Vault or OpenBao ({}), which Tenure cannot read. \
@@ -224,6 +239,8 @@ pub(crate) struct Shared {
     removal: removal::RemovalTracker,
     quorum: quorum::QuorumTracker,
     watchdog: Watchdog,
+    withdrawal: withdrawal::Withdrawal,
+    checker: state_check::Checker,
     fence_inbox: fenced::FenceInbox,
     fence_outbox: fencing::FenceOutbox,
     sightings: survivors::Sightings,

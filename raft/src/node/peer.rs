@@ -129,6 +129,9 @@ impl PeerHandler for Node {
             found: Vec::new(),
             disk_stalled: self.is_disk_stalled(),
             apply_backlog: self.has_apply_backlog(),
+            suspect: self.is_suspect(),
+            blocked: self.is_blocked(),
+            state_scan: self.own_state_scan(),
             started_ns: self.shared.started_ns,
             snapshot_schedules: self
                 .shared

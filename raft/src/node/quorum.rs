@@ -98,6 +98,8 @@ impl Node {
         self.quorum() == Quorum::Held
             && (self.has_caught_up() || self.is_active() || self.is_frozen())
             && !self.is_disk_stalled()
+            && !self.is_withdrawn()
+            && !self.core().is_some_and(|core| core.state.is_unusable())
             && !self.watchdog().are_requests_stalled()
             && !self.watchdog().is_lagging()
     }

@@ -1,7 +1,9 @@
 //! The latest status response from a peer, called a sample. The background task polls for samples,
 //! and status reports and the quorum check read them.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
+
+use tenure_proto::internal::StateScan;
 
 /// A peer's status counts as unknown once it is older than this.
 pub const SAMPLE_AGE_MAX: Duration = Duration::from_secs(3);
@@ -30,6 +32,12 @@ pub(crate) struct PeerSample {
     pub disk_stalled: bool,
     /// Whether it accepts no more entries until it has applied its committed ones.
     pub apply_backlog: bool,
+    /// Whether its state is damaged or has diverged.
+    pub suspect: bool,
+    /// Whether it rejects requests for a reason outside the store.
+    pub blocked: bool,
+    /// Its part in the running state check.
+    pub state_scan: Option<Arc<StateScan>>,
     /// Addresses at which the peer has reached this node.
     pub own_addresses: Vec<String>,
     /// The names of its snapshot schedules.

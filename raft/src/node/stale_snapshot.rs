@@ -1,11 +1,13 @@
-//! Replaces a snapshot that wastes disk space. A snapshot shares its table files with the state, so
+//! Replaces a snapshot that wastes disk space, or that a peer has rejected.
+//!
+//! A snapshot shares its table files with the state, so
 //! it costs nothing until compaction rewrites them. A busy node soon takes the next snapshot anyway,
 //! unless it compacts much more than it writes. A quiet one would store both copies indefinitely.
 
 use std::time::Duration;
 
 use tenure_platform::blocking::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::Node;
 
@@ -17,8 +19,29 @@ const QUIET_OBSOLETE_BYTES_MAX: u64 = 64 << 20;
 /// The same for a busy node. A snapshot flushes the state, so it must be well above what the
 /// compaction of one flushed file rewrites, or the two would repeat.
 const BUSY_OBSOLETE_BYTES_MAX: u64 = 768 << 20;
+/// A verification is followed by a pause of this many times its duration. The fault may be the
+/// peer's, and then recurs.
+const VERIFY_PAUSE_FACTOR: u32 = 10;
 
 impl Node {
+    /// Verifies the state whenever its snapshot is unusable. If the state is intact, builds a new
+    /// snapshot, because the old one can hold a damaged file that the state has dropped.
+    pub(super) async fn replace_rejected_snapshots(&self) {
+        let Some(core) = self.core() else { return };
+        loop {
+            self.shared.peers.snapshot_failures().notified().await;
+
+            let started = Instant::now();
+            let state = core.state.clone();
+            let verified = spawn_blocking(move || state.view()?.generation().verify_blocks()).await;
+            if let Ok(Ok(())) = verified {
+                self.snapshot().await;
+            }
+
+            sleep(CHECK_INTERVAL.max(started.elapsed() * VERIFY_PAUSE_FACTOR)).await;
+        }
+    }
+
     pub(super) async fn replace_stale_snapshots(&self) {
         let Some(core) = self.core() else { return };
         loop {

@@ -19,7 +19,9 @@ use super::{
 };
 use crate::{
     clock::ClusterClock,
-    completeness, fence,
+    completeness,
+    damage::is_damage,
+    fence,
     identity::{NodeIdentity, NodeKey},
     network::NetworkFactory,
     options::raft_config,
@@ -28,7 +30,7 @@ use crate::{
     reads::Reads,
     removal,
     state::{ApplyObserver, State, StateMachine},
-    storage::{self, Storage},
+    storage::{self, OpenError, Storage},
     types::NodeId,
     vault_data,
 };
@@ -144,6 +146,8 @@ impl Node {
                 lifecycle: LifecycleCell::new(lifecycle),
                 removal: Default::default(),
                 quorum: Default::default(),
+                withdrawal: Default::default(),
+                checker: Default::default(),
                 fence_inbox: FenceInbox::new(fence_receipt),
                 fence_outbox: Default::default(),
                 sightings: Default::default(),
@@ -176,8 +180,11 @@ impl Node {
             let cluster_id = identity.cluster_id;
             let observer = Arc::clone(&shared.observer);
             let Storage { log, state } =
-                storage::open(&shared.config.data_dir, cluster_id, observer).await?;
+                storage::open(&shared.config.data_dir, cluster_id, observer)
+                    .await
+                    .map_err(|error| open_error(&shared.config.data_dir, error))?;
             state.set_cache_size(shared.config.cache_bytes);
+            state.checks().skip_rounds_up_to(log.last_index());
 
             shared.peers.set_cluster_id(cluster_id);
             let config = raft_config(shared.config.timing)
@@ -296,6 +303,17 @@ impl Node {
                 stop.cancel();
             }
         });
+    }
+}
+
+fn open_error(data_dir: &Path, error: OpenError) -> StartError {
+    if !is_damage(&error) {
+        return error.into();
+    }
+
+    StartError::Damaged {
+        dir: data_dir.to_owned(),
+        error,
     }
 }
 

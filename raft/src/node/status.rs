@@ -46,6 +46,8 @@ pub struct MemberStatus {
     pub supported_cluster_version: Option<u32>,
     /// Why it does not keep up, if it responded recently.
     pub impairments: Option<Impairments>,
+    /// Whether its state was damaged or diverged when it last responded.
+    pub is_suspect: bool,
     /// On the leader, the number of snapshots that it has been sent without catching up.
     pub snapshot_transfers: u32,
 }
@@ -56,9 +58,11 @@ impl MemberStatus {
         self.impairments.is_some_and(Impairments::any)
     }
 
-    /// Returns whether it responds, is unsealed, and keeps up with the leader.
+    /// Returns whether it responds, is unsealed, has a sound state, and keeps up with the leader.
     pub fn is_healthy(&self) -> bool {
-        self.unsealed == Some(true) && self.impairments.is_some_and(|found| !found.any())
+        self.unsealed == Some(true)
+            && !self.is_suspect
+            && self.impairments.is_some_and(|found| !found.any())
     }
 
     /// Returns whether it is a non-voter. A member that is being demoted is still a voter.
@@ -167,6 +171,7 @@ impl Node {
                     voter: voters.contains(id),
                     leader: leader == Some(*id),
                     impairments: self.impairments(core, *id),
+                    is_suspect: self.is_member_suspect(*id),
                     snapshot_transfers: self.shared.peers.catch_ups().transfers(*id),
                     unsealed: if is_self {
                         Some(self.shared.unsealed.load(Ordering::Acquire))

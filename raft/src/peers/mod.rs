@@ -13,7 +13,10 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use tenure_proto::internal::{PeerAddress, raft_service_client::RaftServiceClient};
 use thiserror::Error;
-use tokio::{runtime::Handle, sync::watch};
+use tokio::{
+    runtime::Handle,
+    sync::{Notify, watch},
+};
 use tonic::{service::interceptor::InterceptedService, transport::Channel};
 
 use self::pre_votes::PreVotes;
@@ -99,6 +102,7 @@ struct Shared {
     rejections: watch::Sender<u64>,
     progress: Progress,
     catch_ups: CatchUps,
+    snapshot_failures: Notify,
     pre_votes: PreVotes,
     runtime: OnceLock<Handle>,
 }
@@ -133,6 +137,7 @@ impl Peers {
                 rejections: watch::Sender::new(0),
                 progress: Progress::default(),
                 catch_ups: CatchUps::default(),
+                snapshot_failures: Notify::new(),
                 pre_votes: PreVotes::default(),
                 runtime: OnceLock::new(),
             }),
@@ -437,6 +442,11 @@ impl Peers {
 
     pub(crate) fn catch_ups(&self) -> &CatchUps {
         &self.shared.catch_ups
+    }
+
+    /// Returns the signal that this node's snapshot was unreadable, or that a peer could not use it.
+    pub(crate) fn snapshot_failures(&self) -> &Notify {
+        &self.shared.snapshot_failures
     }
 
     /// Returns this node's recent pre-vote requests.

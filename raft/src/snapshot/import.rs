@@ -1,6 +1,6 @@
 //! Writes a stream of chunks to a snapshot directory. It verifies the cluster ID, format, file
-//! names, sizes, counts and checksums, and finally the metadata in the database itself. An
-//! unfinished directory is removed.
+//! names, sizes, counts and checksums, and finally the metadata and every block of the database
+//! itself. An unfinished directory is removed.
 
 use std::{
     io::{self, Write},
@@ -17,9 +17,11 @@ use thiserror::Error;
 use super::{INCOMING_DIR, SnapshotDir, read_meta, unused_path, wire_checksum};
 use crate::{
     codec::{self, CodecError},
+    damage::verify_checksums,
     database_dir::{self, is_snapshot_file},
     files,
     limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOT_FILES_MAX},
+    rocks,
     state::error::StateError,
     types::{SnapshotMeta, Vote},
 };
@@ -269,6 +271,10 @@ impl Staging {
         if meta != self.meta {
             return Err(StateError::SnapshotMismatch.into());
         }
+
+        // The stream's checksums cover only what the sender read, which may have been damaged already.
+        verify_checksums(&rocks::open_read_only(&self.dir).map_err(StateError::from)?)?;
+
         let snapshot = SnapshotDir::from_received(self.dir.clone(), meta);
         self.released = true;
         Ok((self.vote, self.meta.clone(), snapshot))

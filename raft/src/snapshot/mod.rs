@@ -30,6 +30,7 @@ pub use self::{
     import::{ImportError, SnapshotImport},
 };
 use crate::{
+    damage::is_damage,
     database_dir::{self, is_snapshot_file, is_table, parse_number},
     files, rocks,
     state::{
@@ -117,6 +118,11 @@ impl SnapshotDir {
         }))
     }
 
+    /// Returns a snapshot that covers no entry, and has no directory.
+    pub(crate) fn empty() -> Self {
+        Self::new(PathBuf::new(), SnapshotMeta::default())
+    }
+
     /// Wraps a received directory, which is deleted with its last handle unless it is installed.
     fn from_received(path: PathBuf, meta: SnapshotMeta) -> Self {
         let received = Self::new(path, meta);
@@ -195,7 +201,17 @@ pub(crate) fn build(
     fail::fail_point!("snapshot::checkpointed");
     fs::set_permissions(&staged, Permissions::from_mode(0o700))?;
     files::sync_dir(&staged)?;
-    let meta = read_meta(&staged, cluster_id)?;
+
+    let meta = match read_meta(&staged, cluster_id) {
+        // A damaged manifest can look like that of an empty database.
+        Err(error) if is_damage(&error) || matches!(error, StateError::OtherCluster) => {
+            generation.integrity().damage.record(&error);
+            database_dir::remove(&staged)?;
+            return Err(StateError::Damaged(error.to_string()));
+        }
+        meta => meta?,
+    };
+
     let path = final_path(snapshots_dir, &meta);
     move_dir(&staged, &path, snapshots_dir)?;
     Ok(SnapshotDir::new(path, meta))

@@ -13,6 +13,7 @@ use tenure_proto::internal;
 use super::{AppliedBatch, AppliedRecord, Change, Inner, StateError, keys, restore};
 use crate::{
     codec, identity, rocks,
+    state_check::CheckRecords,
     txn::Record,
     types::{Entry, LogId, Revision, StoredMembership},
     view::{self, View},
@@ -28,6 +29,9 @@ struct WritePlan {
     membership: Option<StoredMembership>,
     /// One per entry.
     effects: Vec<EntryEffect>,
+    /// Whether the last entry writes a record of the state checks. Such an entry ends its group, so
+    /// that every node pins the same state.
+    ends_with_check: bool,
 }
 
 struct EntryEffect {
@@ -107,6 +111,7 @@ async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::R
         after,
         membership,
         effects,
+        ends_with_check,
         ..
     } = group;
 
@@ -150,6 +155,9 @@ async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::R
     pause_point("apply notified the observer").await;
 
     view.set_derived(derived);
+    if ends_with_check && let Some(last) = effects.last() {
+        inner.checks.applied(&last.changes, &view);
+    }
     if let Some(membership) = membership {
         *inner.membership() = membership;
     }
@@ -175,6 +183,7 @@ fn plan(
         after: *before,
         membership: None,
         effects: Vec::with_capacity(entries.len()),
+        ends_with_check: false,
     };
 
     for entry in entries {
@@ -188,7 +197,11 @@ fn plan(
             }
             break;
         }
+
         plan.add(entry, command)?;
+        if plan.ends_with_check {
+            break;
+        }
     }
 
     plan.flush_rows();
@@ -284,6 +297,7 @@ impl WritePlan {
         match operation.operation {
             Some(Operation::Put(put)) => {
                 check_key(&put.key)?;
+                self.ends_with_check |= CheckRecords::owns_key(&put.key);
                 let record = Record {
                     value: put.value.clone(),
                     create_revision: put.create_revision.unwrap_or(revision),

@@ -53,13 +53,18 @@ impl State {
     }
 }
 
+/// Returns the statistics, unless damage prevents compactions.
 async fn read_stats(generation: Arc<Generation>) -> Option<DeletionStats> {
-    let stats = spawn_blocking(move || DeletionStats::read(generation.db().ok()?).ok());
+    let stats = spawn_blocking(move || match generation.pause_failing_compactions() {
+        Ok(false) => DeletionStats::read(generation.db().ok()?).ok(),
+        Ok(true) | Err(_) => None,
+    });
+
     stats.await.ok().flatten()
 }
 
 /// Runs a compaction, which can take minutes. It is aborted if the generation is replaced or the
-/// future is dropped, so that the database can close. RocksDB logs a failure, and stops writes.
+/// future is dropped, so that the database can close. RocksDB logs a failure.
 async fn compact(generation: Arc<Generation>, compaction: Compaction) {
     let (start, end) = match compaction {
         Compaction::Range((start, end)) => (Some(start), Some(end)),

@@ -40,6 +40,9 @@ pub enum StateError {
     /// A snapshot's content does not match its metadata.
     #[error("the snapshot's content does not match its metadata")]
     SnapshotMismatch,
+    /// A copy of the state's files does not open.
+    #[error("the state is damaged: {0}")]
+    Damaged(String),
     /// A staged backup differs from the one that was verified.
     #[error("failed to restore the staged backup: {0}")]
     Staged(String),

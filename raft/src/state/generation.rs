@@ -3,7 +3,10 @@
 
 use std::{
     path::PathBuf,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use prost::Message;
@@ -14,6 +17,7 @@ use super::{
     closer::Closer,
     deleted_rows::SlowScans,
     error::{StateError, ViewError},
+    integrity::Integrity,
     keys,
     rows_read::RowsRead,
 };
@@ -34,6 +38,7 @@ pub(crate) struct Generation {
     db: Option<DB>,
     /// The options that `db` was opened with, which hold its statistics.
     options: Options,
+    integrity: Arc<Integrity>,
     retired: AtomicBool,
     slow_scans: SlowScans,
     rows_read: RowsRead,
@@ -53,7 +58,8 @@ impl Generation {
         files::create_private_dir(&dir)?;
         database_dir::warn_about_other_files(&dir)?;
 
-        let options = rocks::state_options(cache)?;
+        let mut options = rocks::state_options(cache)?;
+        let integrity = Integrity::attach(&dir, &mut options)?;
         let db = DB::open(&options, &dir)?;
 
         match db.get(keys::CLUSTER)? {
@@ -73,6 +79,7 @@ impl Generation {
             dir,
             db: Some(db),
             options,
+            integrity,
             retired: AtomicBool::new(false),
             slow_scans: SlowScans::default(),
             rows_read,
@@ -88,6 +95,11 @@ impl Generation {
     /// Returns the database's statistics. May block.
     pub fn stats(&self) -> Result<DatabaseStats, ViewError> {
         Ok(DatabaseStats::read(self.db()?, &self.options)?)
+    }
+
+    /// Returns what is known about damage to the database's files.
+    pub fn integrity(&self) -> &Integrity {
+        &self.integrity
     }
 
     /// Returns the counter of rows read.

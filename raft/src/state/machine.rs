@@ -10,7 +10,7 @@ use openraft::{
 };
 use tenure_platform::{blocking::spawn_blocking, limit, reached};
 
-use super::{Inner, State, apply, install};
+use super::{Inner, State, StateError, apply, install};
 use crate::{
     limits::{APPLY_BYTES_MAX, APPLY_ENTRIES_MAX},
     snapshot::{self, SnapshotDir},
@@ -109,9 +109,26 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotDir;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotDir>> {
+        match self.build().await {
+            // An error would stop Raft. It ignores a snapshot that covers nothing, and keeps its log.
+            Err(StateError::Damaged(error)) => {
+                tracing::error!(
+                    error,
+                    "failed to build a Raft snapshot; the log keeps growing"
+                );
+                Ok(with_meta(SnapshotDir::empty()))
+            }
+            built => Ok(with_meta(built?)),
+        }
+    }
+}
+
+impl SnapshotBuilder {
+    /// Builds a snapshot, and stores it unless a newer one exists.
+    pub(crate) async fn build(&self) -> Result<SnapshotDir, StateError> {
         reached("snapshot built");
         let inner = Arc::clone(&self.inner);
-        let built = spawn_blocking(move || {
+        spawn_blocking(move || {
             let generation = Arc::clone(inner.current.load().generation());
             let built = snapshot::build(&generation, &inner.dirs.snapshots, &inner.cluster_id)?;
 
@@ -127,12 +144,10 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                     }
                 }
             }
-            Ok::<_, super::StateError>(built)
+            Ok(built)
         })
         .await
-        .map_err(io::Error::other)??;
-
-        Ok(with_meta(built))
+        .map_err(io::Error::other)?
     }
 }
 

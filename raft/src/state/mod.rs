@@ -7,6 +7,7 @@
 //! - [`restore`]: replaces all application records with those of a backup.
 //! - [`open`], [`install`]: track the current generation across crashes.
 //! - [`deleted_rows`], [`compactor`]: return the space of deleted rows.
+//! - [`integrity`]: finds damaged files.
 //! - [`stored`]: reads a stopped node's state without changing it.
 //! - [`frozen`]: loads a backup into a separate, read-only state.
 
@@ -18,6 +19,7 @@ pub(crate) mod error;
 mod frozen;
 pub(crate) mod generation;
 mod install;
+mod integrity;
 pub(crate) mod keys;
 mod machine;
 mod open;
@@ -31,7 +33,7 @@ mod tests;
 use std::{
     any::Any,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
 };
 
 use arc_swap::ArcSwap;
@@ -55,6 +57,7 @@ pub(crate) use self::{
 };
 use crate::{
     snapshot::SnapshotDir,
+    state_check::CheckRecords,
     types::{LogId, Revision, StoredMembership},
     view::{View, ViewError},
 };
@@ -79,6 +82,7 @@ pub trait ApplyObserver: Send + Sync + 'static {
     /// Called after a snapshot install or restore, when anything may have changed, and before the
     /// applied index is published. Until it returns, only `state` can open views of the new state;
     /// that handle must not be retained. Returns the value for the new state. May read from disk.
+    /// If damage prevents that, it returns `None`, and the node serves nothing.
     fn reset(&self, state: &State) -> Derived;
 }
 
@@ -160,16 +164,24 @@ struct Inner {
     applied: watch::Sender<AppliedInfo>,
     membership: Mutex<StoredMembership>,
     snapshot: Mutex<Option<SnapshotDir>>,
+    checks: CheckRecords,
 }
 
 impl Inner {
     /// Lets the observer load the state of a new generation, before `view` is published.
     fn reset_observer(self: &Arc<Self>, view: &View) {
         report_state(view);
-        view.set_derived(self.observer.reset(&State {
+        self.checks.reload(view);
+
+        let derived = self.observer.reset(&State {
             inner: Arc::clone(self),
             unpublished_view: Some(view.clone()),
-        }));
+        });
+
+        let integrity = view.generation().integrity();
+        let is_unusable = derived.is_none() && integrity.damage.is_found();
+        integrity.is_unusable.store(is_unusable, Ordering::Release);
+        view.set_derived(derived);
     }
 
     fn membership(&self) -> MutexGuard<'_, StoredMembership> {
@@ -242,6 +254,28 @@ impl State {
         };
         let generation = Arc::clone(self.inner.current.load().generation());
         Ok(snapshot.table_bytes_missing_from(generation.db()?.path())?)
+    }
+
+    /// Returns whether damage was found in the current generation's files.
+    pub fn is_damaged(&self) -> bool {
+        let current = self.inner.current.load();
+        let view = self.unpublished_view.as_ref().unwrap_or(&current);
+
+        view.generation().integrity().damage.is_found()
+    }
+
+    /// Returns whether that damage kept the observer from loading the state.
+    pub(crate) fn is_unusable(&self) -> bool {
+        let view = self.inner.current.load();
+        view.generation()
+            .integrity()
+            .is_unusable
+            .load(Ordering::Acquire)
+    }
+
+    /// Returns the records of the state checks.
+    pub(crate) fn checks(&self) -> &CheckRecords {
+        &self.inner.checks
     }
 
     /// Returns the cluster version. Unlike a view, it is available during a snapshot install.

@@ -76,6 +76,7 @@ impl State {
                 observer,
                 membership: Mutex::new(membership),
                 snapshot: Mutex::new(newest_snapshot),
+                checks: Default::default(),
             }),
             unpublished_view: None,
         };

@@ -10,10 +10,7 @@ mod tests;
 
 use std::{io, path::Path, sync::Arc};
 
-use openraft::{
-    RaftSnapshotBuilder,
-    storage::{RaftLogStorage, RaftStateMachine},
-};
+use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use tenure_platform::{blocking::spawn_blocking, reached};
 
 pub use self::reconcile::OpenError;
@@ -117,11 +114,7 @@ impl Storage {
 
         if repairs.builds_snapshot {
             tracing::info!("building a Raft snapshot to cover the entries that the log lacks");
-            machine
-                .get_snapshot_builder()
-                .await
-                .build_snapshot()
-                .await?;
+            machine.get_snapshot_builder().await.build().await?;
         }
 
         if let Some(rebase) = repairs.rebase {

@@ -110,7 +110,7 @@ impl View {
             }
             rows.next();
         }
-        rows.status()?;
+        self.check_scan(&rows, start, scan.rows.len())?;
 
         self.count_rows_read(scan.rows.len());
         Ok((scan, Bytes::copy_from_slice(rows.key().unwrap_or(end))))

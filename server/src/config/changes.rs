@@ -102,6 +102,8 @@ fn compare_storage(changed: &mut ChangedKeys, old: &StorageConfig, new: &Storage
         join_token_required,
         timing,
         read_confirmation,
+        // A reload applies it.
+        state_check: _,
         snapshot_threshold_bytes,
         trailing_logs,
         cache_size_bytes,

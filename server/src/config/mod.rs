@@ -158,6 +158,7 @@ impl Config {
                 join_token_required: false,
                 timing: RaftTiming::default(),
                 read_confirmation: ReadConfirmation::default(),
+                state_check: Default::default(),
                 snapshot_threshold_bytes: SNAPSHOT_LOG_BYTES,
                 trailing_logs: TRAILING_ENTRIES,
                 cache_size_bytes: defaults::CACHE_SIZE_BYTES,

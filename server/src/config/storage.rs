@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tenure_edge::config::{
     ApiUrl, ConfigError, Environment, HostPort, NodeName, Section, as_address, as_string,
 };
+use tenure_raft::state_check::{CheckMode, CheckSettings};
 use tenure_raft::{
     options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES},
     types::Role,
@@ -38,6 +39,8 @@ pub struct StorageConfig {
     pub timing: RaftTiming,
     /// `read_confirmation`: how the active node confirms that it still leads before a read.
     pub read_confirmation: ReadConfirmation,
+    /// `state_check` and `state_check_interval`.
+    pub state_check: CheckSettings,
     /// `snapshot_threshold_bytes`: log bytes between snapshots.
     pub snapshot_threshold_bytes: u64,
     /// `trailing_logs`: log entries retained after a snapshot.
@@ -102,6 +105,7 @@ pub(super) struct StorageDraft {
     join_token_required: bool,
     timing: RaftTiming,
     read_confirmation: ReadConfirmation,
+    state_check: CheckSettings,
     snapshot_threshold_bytes: u64,
     trailing_logs: u64,
     cache_size_bytes: u64,
@@ -118,6 +122,7 @@ impl StorageDraft {
             join_token_required: false,
             timing: RaftTiming::default(),
             read_confirmation: ReadConfirmation::default(),
+            state_check: CheckSettings::default(),
             snapshot_threshold_bytes: SNAPSHOT_LOG_BYTES,
             trailing_logs: TRAILING_ENTRIES,
             cache_size_bytes: defaults::CACHE_SIZE_BYTES,
@@ -166,6 +171,7 @@ impl StorageDraft {
             join_token_required: self.join_token_required,
             timing: self.timing,
             read_confirmation: self.read_confirmation,
+            state_check: self.state_check,
             snapshot_threshold_bytes: self.snapshot_threshold_bytes,
             trailing_logs: self.trailing_logs,
             cache_size_bytes: self.cache_size_bytes,
@@ -209,6 +215,7 @@ fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraf
             "quorum" => Ok(ReadConfirmation::Quorum),
             _ => Err("must be \"lease\" or \"quorum\"".into()),
         })?;
+    let state_check = read_state_check(&mut section)?;
 
     let mut timing = RaftTiming::default();
     if let Some(stanza) = section.stanza("performance")? {
@@ -233,9 +240,26 @@ fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraf
         join_token_required,
         timing,
         read_confirmation: read_confirmation.map_or_else(Default::default, |setting| setting.value),
+        state_check,
         snapshot_threshold_bytes: bytes.unwrap_or(SNAPSHOT_LOG_BYTES),
         trailing_logs: trailing.unwrap_or(TRAILING_ENTRIES),
         cache_size_bytes: cache_size.unwrap_or(defaults::CACHE_SIZE_BYTES),
+    })
+}
+
+fn read_state_check(section: &mut Section) -> Result<CheckSettings, ConfigError> {
+    let mode = section.parse("state_check", |v| match as_string(v)?.as_str() {
+        "enforce" => Ok(CheckMode::Enforce),
+        "report" => Ok(CheckMode::Report),
+        "off" => Ok(CheckMode::Off),
+        _ => Err("must be \"enforce\", \"report\" or \"off\"".into()),
+    })?;
+    let interval = section.duration("state_check_interval")?;
+
+    let defaults = CheckSettings::default();
+    Ok(CheckSettings {
+        mode: mode.map_or(defaults.mode, |setting| setting.value),
+        interval: interval.map_or(defaults.interval, |setting| setting.value),
     })
 }
 

@@ -402,6 +402,10 @@ fn invalid_input_is_rejected_with_key_and_line() {
             "election_max_ms: must be greater than",
         ),
         (
+            storage("state_check = \"on\""),
+            "state_check: must be \"enforce\", \"report\" or \"off\"",
+        ),
+        (
             storage("read_confirmation = \"none\""),
             "read_confirmation: must be \"lease\" or \"quorum\"",
         ),

@@ -161,6 +161,13 @@ impl Error {
         Self::new(Code::Unavailable, reason::NO_ACTIVE_NODE, message)
     }
 
+    /// This node is suspect, and a healthy one can serve. Released clients fail over on this reason.
+    pub fn withdrawn() -> Self {
+        let message = "this node does not serve requests, because its copy of the data is damaged or \
+                       has diverged; use another node";
+        Self::new(Code::Unavailable, reason::NO_ACTIVE_NODE, message)
+    }
+
     /// The request needs the active node, but the caller disabled forwarding.
     pub fn forwarding_disabled() -> Self {
         let message = "this node is not the active node, and the request disabled forwarding";

@@ -54,11 +54,15 @@ impl Readiness {
     /// Evaluates and publishes the readiness. `is_audited` is whether calls can be audited.
     pub(super) fn update(&mut self, is_audited: bool) {
         let node = &self.state.node;
+        node.set_blocked(!is_audited);
+
         let unsealed = !self.state.keys.is_sealed();
         let condition = if !unsealed {
             Condition::Sealed
         } else if node.quorum() == Quorum::Removed {
             Condition::Removed
+        } else if node.is_withdrawn() {
+            Condition::Withdrawn
         } else if !node.can_serve_reads() {
             Condition::Stalled
         } else if !is_audited {
@@ -94,6 +98,8 @@ enum Condition {
     Ready,
     Sealed,
     Removed,
+    /// The node's state is damaged or has diverged, and another node can serve.
+    Withdrawn,
     /// The node has no quorum, has not caught up, or its disk hangs.
     Stalled,
     Unaudited,
@@ -116,7 +122,7 @@ impl OutageTimer {
                 self.shed_at = None;
                 return false;
             }
-            Condition::Removed => return true,
+            Condition::Removed | Condition::Withdrawn => return true,
             Condition::Stalled if self.was_ready => SHED_AFTER_STALL_MS,
             Condition::Stalled | Condition::Unaudited => SHED_AFTER_MS,
         };
@@ -147,6 +153,8 @@ mod tests {
             (14_000, Stalled, false),
             (14_500, Stalled, true),
             (15_000, Ready, false),
+            (15_010, Withdrawn, true),
+            (15_020, Ready, false),
             (15_050, Removed, true),
         ] {
             let now = start + Duration::from_millis(at_ms);

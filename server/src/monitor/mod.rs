@@ -5,6 +5,7 @@ mod backlog;
 mod caches;
 mod certificates;
 mod compaction;
+mod integrity;
 mod non_voters;
 mod quotas;
 mod record_counts;
@@ -23,18 +24,16 @@ use tokio::time::sleep;
 
 use self::{
     backlog::BacklogCheck, caches::CacheMonitor, certificates::CertificateCheck,
-    compaction::CompactionCheck, non_voters::NonVoterCheck, quotas::QuotaGauges,
-    record_counts::RecordCounter, recovery_point::RecoveryPointCheck,
+    compaction::CompactionCheck, integrity::IntegrityCheck, non_voters::NonVoterCheck,
+    quotas::QuotaGauges, record_counts::RecordCounter, recovery_point::RecoveryPointCheck,
     replication::ReplicationCheck, voters::VoterCheck, write_backlog::WriteBacklogCheck,
 };
 use crate::{
     instance::Instance,
     limits::MONITOR_CHECK_MS,
-    state::{RecordChanges, StateView, read_errors},
+    state::{RecordChanges, StateView},
 };
 
-/// Problem kind: a read of the state has failed on this node.
-const STORAGE_READ_ERROR: &str = "storage_read_error";
 const CHECK_INTERVAL: Duration = Duration::from_millis(MONITOR_CHECK_MS);
 
 /// Runs the checks until the task is cancelled. `certificates` holds the address and the TLS
@@ -63,6 +62,7 @@ async fn run_in_memory_checks(instance: &Instance, listeners: Vec<(String, TlsRe
     let replication = ReplicationCheck::new(metrics);
     let recovery_point = RecoveryPointCheck::new(metrics);
     let mut writes = WriteBacklogCheck::default();
+    let mut integrity = IntegrityCheck::new(metrics);
     let caches = CacheMonitor::new(metrics);
 
     loop {
@@ -78,14 +78,7 @@ async fn run_in_memory_checks(instance: &Instance, listeners: Vec<(String, TlsRe
         let age = instance.state.node.recovery_point_age();
         recovery_point.check(age.unwrap_or_default(), problems);
 
-        // Damaged data does not heal, so the problem lasts until the node restarts.
-        if let errors @ 1.. = read_errors::counter().get() {
-            let text = format!(
-                "Failed reads of the state since this node started: {errors}. Its disk or its data \
-                 may be damaged. See the log for the cause, and replace the node if it persists."
-            );
-            problems.set(STORAGE_READ_ERROR, text);
-        }
+        integrity.check(&instance.state.node, problems);
 
         sleep(CHECK_INTERVAL).await;
     }

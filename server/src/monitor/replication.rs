@@ -22,7 +22,7 @@ impl ReplicationCheck {
         metrics.register(|registry| {
             registry.register(
                 "raft_unhealthy_members",
-                "Members that do not respond, are sealed, lag, or have a stalled disk",
+                "Members that do not respond, are sealed or suspect, lag, or have a stalled disk",
                 check.unhealthy.clone(),
             );
         });

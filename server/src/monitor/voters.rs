@@ -1,5 +1,6 @@
 //! Reports voters that do not respond to this node's status polls. A sealed voter still votes, so
-//! it counts as alive. One that lags or has a stalled disk is alive too, but adds no failure tolerance.
+//! it counts as alive. One that lags, is suspect or has a stalled disk is alive too, but adds no
+//! failure tolerance.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +54,9 @@ impl VoterCheck {
         self.impaired = impaired.map(|voter| voter.id).collect();
 
         let tolerance = status.failure_tolerance(|voter| {
-            !self.impaired.contains(&voter.id) && !dead.contains(&voter.member.name.as_str())
+            !voter.is_suspect
+                && !self.impaired.contains(&voter.id)
+                && !dead.contains(&voter.member.name.as_str())
         });
         self.dead.set(gauge_value(dead.len()));
         self.tolerance.set(gauge_value(tolerance));

@@ -21,6 +21,7 @@ use super::{
     UnauthenticatedCall,
     convert::{page_rows, page_start, page_token, timestamp, ttl},
     seal::problem_to_proto,
+    state_check::to_finished_check,
 };
 use crate::{
     error::Error,
@@ -233,6 +234,7 @@ impl Call for v1::GetClusterStatusRequest {
                     supported_cluster_version: entry.supported_cluster_version.unwrap_or(0),
                     disk_stalled: entry.impairments.is_some_and(|found| found.disk_stalled),
                     lagging: entry.impairments.is_some_and(|found| found.lagging),
+                    suspect: entry.is_suspect,
                 }),
             });
 
@@ -246,6 +248,12 @@ impl Call for v1::GetClusterStatusRequest {
                 cluster_name: context.instance.cluster_name.clone(),
                 members: members.collect(),
                 failure_tolerance: u32::try_from(failure_tolerance).ok(),
+                last_state_check: context
+                    .instance
+                    .state
+                    .node
+                    .last_state_check()
+                    .map(to_finished_check),
                 term: status.term,
                 cluster_version: status.cluster_version,
                 committed_index: status.committed_index,

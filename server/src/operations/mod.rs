@@ -103,6 +103,7 @@ mod recovery_unseal;
 mod refused;
 mod seal;
 mod secrets;
+mod state_check;
 mod streams;
 mod token;
 mod token_entity;

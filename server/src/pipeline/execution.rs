@@ -198,6 +198,8 @@ impl<'a> RunningCall<'a> {
             || pipeline.audit.is_enabled() && !context.audit.is_request_recorded();
         let source = self.expectation.state_source(needs_request_record);
         let mut pinned = self.pin(source).await?;
+        // The node may have applied a verdict against itself while it caught up.
+        pipeline.check_not_withdrawn(call.kind())?;
         self.expiry_wait.adjust_time(&mut pinned);
         // Fetch the keys after pinning, so that the keyring has every barrier key that the pinned
         // state uses.

@@ -190,6 +190,8 @@ impl Pipeline {
     pub async fn execute(&self, call: &dyn AnyCall, context: &Context) -> Result<Execution, Error> {
         self.state.check_unsealed()?;
         let kind = call.kind();
+        self.check_not_withdrawn(kind)?;
+
         let access = match kind.access {
             Access::Routed if self.runs_on_standby(call, context).await? => Access::Read,
             Access::Routed => Access::Write,

@@ -6,12 +6,28 @@ use tenure_core::state::View;
 use tonic::Status;
 
 use super::{
-    Access, AnyCall, CallResponse, Context, Pipeline, decide::Decision, forward, older_leader,
-    self_removal,
+    Access, AnyCall, CallKind, CallResponse, Context, Pipeline, decide::Decision, forward,
+    older_leader, self_removal,
 };
 use crate::{error::Error, state::ActiveNodeWait};
 
+/// The services that a withdrawn node still serves, because its repair needs them.
+const REPAIR_SERVICES: [&str; 2] = ["/tenure.v1.ClusterService/", "/tenure.v1.SealService/"];
+
 impl Pipeline {
+    /// Fails if this node's state must not be used for this kind of call.
+    pub(super) fn check_not_withdrawn(&self, kind: CallKind) -> Result<(), Error> {
+        if self.state.node.is_withdrawn()
+            && !REPAIR_SERVICES
+                .iter()
+                .any(|service| kind.method.starts_with(service))
+        {
+            return Err(Error::withdrawn());
+        }
+
+        Ok(())
+    }
+
     /// Returns whether the call's endpoint can be served by a standby, according to this node's
     /// local state.
     pub(super) async fn runs_on_standby(

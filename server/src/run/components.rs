@@ -159,6 +159,7 @@ async fn start_store(
         Routes::new(receiver.service()),
     )
     .await?;
+    node.configure_state_checks(config.storage.state_check);
 
     Ok(observers.state(node, ttl))
 }

@@ -93,6 +93,9 @@ impl Reloader {
 
         self.logs.set_level(new.log.level);
         self.state.ttl.store(Arc::new(ttl));
+        self.state
+            .node
+            .configure_state_checks(new.storage.state_check);
         self.audit.configure(new.audit.clone()).await;
 
         // Keep the old values of settings that need a restart, so that the next reload compares
@@ -100,6 +103,7 @@ impl Reloader {
         let old = &self.config;
         let mut effective = self.config.clone();
         effective.log.level = new.log.level;
+        effective.storage.state_check = new.storage.state_check;
         effective.audit = new.audit.clone();
         (effective.default_lease_ttl, effective.max_lease_ttl) =
             (new.default_lease_ttl, new.max_lease_ttl);

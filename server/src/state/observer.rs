@@ -156,6 +156,11 @@ impl ApplyObserver for StateObserver {
 
         match loaded {
             Ok(derived) => Some(Arc::new(derived)),
+            Err(error) if state.is_damaged() => {
+                // No view can be pinned without the set, but the node can still vote.
+                tracing::error!(%error, "failed to load the revocations; this node serves no requests");
+                None
+            }
             Err(error) => {
                 // Without the set, a revoked token could be accepted as valid.
                 tracing::error!(%error, "failed to load the revocations of the new state; aborting");

@@ -78,7 +78,7 @@ impl Streams {
         }
     }
 
-    /// Makes the streams notice that this node is sealed or is shedding load.
+    /// Makes the streams notice that this node is sealed, withdrawn or shedding load.
     pub fn wake_all(&self) {
         self.watch_index.recheck_all();
     }
@@ -117,6 +117,9 @@ impl Streams {
     /// Fails if this node is sealed or is shedding load.
     fn check_serving(&self, pipeline: &Pipeline) -> Result<(), Error> {
         pipeline.state.check_unsealed()?;
+        if pipeline.state.node.is_withdrawn() {
+            return Err(Error::withdrawn());
+        }
         if !self.is_shedding() {
             return Ok(());
         }

@@ -53,6 +53,8 @@ const ACCEPT_EMPTY_MESSAGE: &[&str] = &[
     "StepDown",
     "RaiseClusterVersion",
     "GetFence",
+    "StartStateCheck",
+    "GetStateCheck",
     "Rotate",
     "GetKeyStatus",
     "GetRotationConfig",

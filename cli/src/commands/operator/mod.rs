@@ -23,6 +23,7 @@ mod seal;
 mod snapshot;
 mod step_down;
 mod unseal;
+mod verify;
 
 use clap::Subcommand;
 

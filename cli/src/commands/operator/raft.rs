@@ -12,7 +12,7 @@ use tenure_client::{
 
 use super::{
     super::common::{CommonArgs, Context},
-    fence, join, recover, snapshot,
+    fence, join, recover, snapshot, verify,
 };
 use crate::{
     connection::ConnectionArgs,
@@ -41,6 +41,11 @@ pub(crate) enum RaftCommand {
     Recover(recover::RecoverArgs),
     /// Permanently stop the members that a recovery removed. Run it on the recovered cluster
     Fence(fence::FenceArgs),
+    /// Check that all members have the same, undamaged state
+    ///
+    /// The exit code is 0 if they do, 1 if there is no result for a member or for the whole check, and
+    /// 2 if a member is damaged or the states differ.
+    Verify(verify::VerifyArgs),
     /// Save, restore, inspect, verify and open snapshots
     #[command(subcommand, arg_required_else_help = true)]
     Snapshot(snapshot::SnapshotCommand),
@@ -89,6 +94,7 @@ pub(crate) async fn run(command: RaftCommand, context: &mut Context<'_>) -> Resu
         RaftCommand::Demote(args) => demote(args, context).await?,
         RaftCommand::Recover(args) => recover::run(args, context).await?,
         RaftCommand::Fence(args) => return fence::run(args, context).await,
+        RaftCommand::Verify(args) => return verify::run(args, context).await,
         RaftCommand::Snapshot(command) => snapshot::run(command, context).await?,
     }
     Ok(code::OK)
@@ -185,6 +191,7 @@ fn peers_report(
         .without_quorum
         .then(|| WITHOUT_QUORUM.to_owned())
         .into_iter()
+        .chain(status.members.iter().filter_map(suspect_warning))
         .collect();
     Report {
         table: columns(
@@ -197,6 +204,16 @@ fn peers_report(
         fields,
         warnings,
     }
+}
+
+fn suspect_warning(member: &Member) -> Option<String> {
+    let is_suspect = member.state.as_ref()?.suspect;
+    is_suspect.then(|| {
+        format!(
+            "the state of {} is damaged or has diverged; replace that member",
+            member.name
+        )
+    })
 }
 
 fn peer_body(member: &Member) -> PeerBody {

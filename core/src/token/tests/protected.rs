@@ -36,6 +36,8 @@ fn is_protected(action: Administer) -> bool {
         | Administer::DemoteMember
         | Administer::Fence
         | Administer::ReadFence
+        | Administer::StartStateCheck
+        | Administer::ReadStateCheck
         | Administer::RaiseClusterVersion
         | Administer::SaveSnapshot
         | Administer::RestoreSnapshot
@@ -81,6 +83,8 @@ fn administration() -> Vec<(&'static str, &'static str, Administer)> {
         ("sys/storage/raft/demote", "update", DemoteMember),
         ("sys/storage/raft/fence", "update", Fence),
         ("sys/storage/raft/fence", "read", ReadFence),
+        ("sys/storage/raft/verify", "update", StartStateCheck),
+        ("sys/storage/raft/verify", "read", ReadStateCheck),
         ("sys/storage/raft/snapshot", "read", SaveSnapshot),
         ("sys/storage/raft/snapshot", "update", RestoreSnapshot),
         (

@@ -39,6 +39,7 @@ mod rotate;
 mod route;
 mod route_table;
 mod route_tree;
+mod state_check;
 mod sys;
 mod sys_fields;
 mod token;

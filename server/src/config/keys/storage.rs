@@ -1,10 +1,14 @@
 //! The keys of the storage stanzas.
 
+use std::time::Duration;
+
 use tenure_edge::config::keys::UnsupportedKey::{Ignored, Rejected, RejectedUnlessFalse};
 use tenure_edge::config::keys::{
-    KeyTable, PATH, TEXT, URL, UnsupportedKeys, ValueType, default_false, key, no_default, required,
+    KeyTable, PATH, TEXT, URL, UnsupportedKeys, ValueType, default_false, format_duration, key,
+    no_default, required,
 };
 use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES};
+use tenure_raft::state_check::CheckSettings;
 
 use crate::config::defaults;
 
@@ -65,6 +69,20 @@ pub const RAFT: KeyTable = KeyTable {
             || "lease".into(),
             "How the active node confirms that it still leads before a read: `lease` or `quorum`. \
              Use `quorum` on all nodes if a hypervisor can pause them and stop their clocks.",
+        ),
+        key(
+            "state_check",
+            TEXT,
+            || "enforce".into(),
+            "With `enforce`, this node stops serving if a state check finds that it differs from the \
+             majority. With `report`, it only raises a problem. With `off`, it also skips automatic \
+             checks. SIGHUP applies a change.",
+        ),
+        key(
+            "state_check_interval",
+            ValueType::Duration(Duration::from_secs(1), Duration::from_secs(365 * 24 * 3600)),
+            || format_duration(CheckSettings::default().interval),
+            "Time between automatic state checks while this node is active. SIGHUP applies a change.",
         ),
         key(
             "snapshot_threshold_bytes",

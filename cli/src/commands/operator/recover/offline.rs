@@ -52,9 +52,9 @@ pub(crate) async fn run(args: RecoverArgs, context: &mut Context<'_>) -> Result<
         .map_err(|e| failed(&e))?;
 
     if let Err(error) = survivor.check_removal_with_peers().await {
-        context.console.line(&format!(
-            "Warning: failed to ask the other members whether this server was removed: {error}\n"
-        ))?;
+        context.console.error(&format!(
+            "Warning: failed to ask the other members whether this server was removed: {error}"
+        ));
     }
 
     context.console.line(&describe(&survivor))?;

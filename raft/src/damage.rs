@@ -1,0 +1,106 @@
+//! Remembers that a database's files are damaged. Only faults of this node's disk count. A record
+//! that fails to decode or decrypt must not, because it can be the same on every node.
+
+mod ffi;
+
+use std::{
+    fmt::Display,
+    io,
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+pub(crate) use self::ffi::{on_compaction_damage, verify_checksums};
+use crate::files;
+
+/// The file in a damaged database's directory. It holds the first error.
+pub(crate) const FILE: &str = "damaged";
+/// The name of that file while it is written.
+pub(crate) const STAGED_FILE: &str = "damaged.new";
+
+/// Returns whether RocksDB reports wrong bytes, an unreadable sector or a missing table file. Its C
+/// API provides only the text of an error.
+pub(crate) fn is_damage(error: &impl Display) -> bool {
+    let text = error.to_string();
+
+    [
+        "Corruption: ",
+        "While pread offset",
+        "No such file or directory: While open a file for random read",
+    ]
+    .iter()
+    .any(|sign| text.contains(sign))
+}
+
+/// Whether damage was found in one database.
+pub(crate) struct Damage {
+    file: PathBuf,
+    is_found: AtomicBool,
+}
+
+impl Damage {
+    /// Loads the finding of an earlier process from a database's directory.
+    pub fn load(dir: &Path) -> io::Result<Self> {
+        let file = dir.join(FILE);
+        let is_found = fs_err::exists(&file)?;
+        if is_found {
+            tracing::error!(details = %file.display(), "damage was found on this node's disk before its restart");
+        }
+
+        Ok(Self {
+            file,
+            is_found: is_found.into(),
+        })
+    }
+
+    pub fn is_found(&self) -> bool {
+        self.is_found.load(Ordering::Acquire)
+    }
+
+    /// Durably records damage. The first call blocks.
+    pub fn record(&self, cause: &impl Display) {
+        if self.is_found.swap(true, Ordering::AcqRel) {
+            return;
+        }
+
+        tracing::error!(%cause, "found damaged data on this node's disk");
+        if let Err(error) = files::replace_file(&self.file, format!("{cause}\n").as_bytes()) {
+            tracing::error!(%error, "failed to store that this node is damaged; a restart will forget it");
+        }
+    }
+
+    /// Forgets the damage, after every block has been verified. Blocks.
+    pub fn clear(&self) -> io::Result<()> {
+        files::remove_file_if_exists(&self.file)?;
+        self.is_found.store(false, Ordering::Release);
+
+        tracing::warn!("the data that was reported as damaged is readable again");
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lack_of_resources_is_not_damage() {
+        for (error, expected) in [
+            ("Corruption: block checksum mismatch", true),
+            (
+                "IO error: While pread offset 0 len 9: 1.sst: Input/output error",
+                true,
+            ),
+            (
+                "IO error: While open a file for random read: 1.sst: Too many open files",
+                false,
+            ),
+            (
+                "IO error: No space left on device: While appending to file: 1.sst",
+                false,
+            ),
+        ] {
+            assert_eq!(is_damage(&error), expected, "{error}");
+        }
+    }
+}
