@@ -57,6 +57,7 @@ impl<T: PartialEq> Unchanged<T> {
 /// What a member without a result is doing.
 #[derive(Clone, Copy, PartialEq)]
 enum Activity {
+    /// It does not respond, or its disk hangs.
     Silent,
     /// It is at this log index, before the round's entry.
     Applying(u64),
@@ -284,6 +285,7 @@ impl Node {
 
             let activity = match (self.recent_sample(core, id), scan) {
                 (None, _) if id != core.identity.node_id => Activity::Silent,
+                (Some(peer), _) if peer.disk_stalled => Activity::Silent,
                 (_, Some(scan)) => Activity::Hashing(scan.bytes),
                 (sample, None) => {
                     // Entries after the round's are no progress: the member's scan has failed to start.

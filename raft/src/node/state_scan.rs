@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use rocksdb::properties;
-use tenure_platform::{blocking::spawn_blocking, is_simulated, limit, reached};
+use tenure_platform::{blocking::spawn_blocking, is_simulated, limit, reached, replica};
 use tenure_proto::internal::{
     Blank, StateCheckRound, StateDigest, StateScan, state_scan::Result as ScanResult,
 };
@@ -71,7 +71,12 @@ impl Node {
         };
 
         scan.result = Some(match self.hash_state(core, round, &mut scan).await {
-            Ok(digest) => ScanResult::Digest(with_injected_bug(digest)),
+            Ok(mut digest) => {
+                digest
+                    .tables
+                    .extend(injected_bug().map(|wrong| (0, wrong.into())));
+                ScanResult::Digest(digest)
+            }
             Err(reason) => {
                 reached("state check skipped");
                 tracing::info!(reason, "this node has no digest for the state check");
@@ -190,18 +195,15 @@ fn pause_after(bytes: u64, took: Duration) -> Duration {
         .min(PAUSE_MAX)
 }
 
-/// Lets a test add a constant to the digest, or random bytes if its failpoint has no argument.
-fn with_injected_bug(digest: StateDigest) -> StateDigest {
+/// Returns the bytes with which a test falsifies the digest. Without an argument, the failpoint
+/// chooses random ones.
+fn injected_bug() -> Option<Vec<u8>> {
     fail::fail_point!("state_check::digest", |constant: Option<String>| {
         let mut random = vec![0; 16];
-        let _ = tenure_platform::fill_random(&mut random);
+        tenure_platform::fill_random(&mut random).ok()?;
 
-        let mut wrong = digest.clone();
-        wrong
-            .tables
-            .insert(0, constant.map_or(random, String::into_bytes).into());
-        wrong
+        Some(constant.map_or(random, String::into_bytes))
     });
 
-    digest
+    replica::wrong_digest()
 }

@@ -265,3 +265,43 @@ async fn uninstalled_snapshot_is_deleted() {
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
 }
+
+/// The stream's own checksums are valid, because the sender computes them from the damaged file.
+#[tokio::test]
+async fn damage_in_any_block_of_a_table_is_rejected() {
+    /// RocksDB does not read all bytes of the footer.
+    const FOOTER_BYTES: usize = 53;
+    let sender = TempDir::new().unwrap();
+    let receiver = TempDir::new().unwrap();
+    let (snapshot, intact) = exported(sender.path(), 4).await;
+
+    let names = list_files(snapshot.path()).unwrap();
+    let table = snapshot
+        .path()
+        .join(names.iter().find(|name| is_table(name)).unwrap());
+    let original = fs::read(&table).unwrap();
+
+    // The filter, the index and the properties follow the rows.
+    let in_rows = (0..4 * ROW_BYTES).step_by(ROW_BYTES / 2);
+    let in_metadata = (4 * ROW_BYTES..original.len() - FOOTER_BYTES).step_by(23);
+
+    let mut accepted = Vec::new();
+    for offset in in_rows.chain(in_metadata) {
+        let mut damaged = original.clone();
+        damaged[offset] ^= 1;
+        fs::write(&table, damaged).unwrap();
+
+        let chunks: Vec<_> = export(snapshot.clone(), first_header(&intact))
+            .map(Result::unwrap)
+            .collect()
+            .await;
+        if import(receiver.path(), &first_header(&chunks), &chunks)
+            .await
+            .is_ok()
+        {
+            accepted.push(offset);
+        }
+    }
+
+    assert!(accepted.is_empty(), "{accepted:?} of {}", original.len());
+}

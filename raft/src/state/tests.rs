@@ -23,8 +23,10 @@ use crate::{
 };
 
 mod cluster_version;
+mod damage;
 mod deleted_rows;
 mod other_files;
+mod state_check;
 mod swap;
 mod uncommitted;
 

@@ -48,3 +48,13 @@ pub fn report_leader(term: u64) {
     }
     let _ = term;
 }
+
+/// Returns the bytes with which the simulator falsifies this node's digest in a state check.
+#[inline]
+pub fn wrong_digest() -> Option<Vec<u8>> {
+    #[cfg(feature = "simulator")]
+    if let Some(simulation) = crate::simulation::current() {
+        return simulation.wrong_digest();
+    }
+    None
+}

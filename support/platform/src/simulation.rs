@@ -46,6 +46,10 @@ pub trait Simulation {
     fn entry_applied(&self, index: u64, content: &[u8]);
     /// Records that the node is the leader in `term`.
     fn elected(&self, term: u64);
+    /// See [`crate::replica::wrong_digest`].
+    fn wrong_digest(&self) -> Option<Vec<u8>> {
+        None
+    }
     /// Listens on a port until the receiver is dropped.
     fn listen(&self, port: u16) -> mpsc::UnboundedReceiver<Connection>;
     /// Connects to `host:port`.

@@ -1,10 +1,12 @@
 //! Replication, elections, membership, and recovery from faults.
 
 mod addresses;
+mod apply_backlog;
 mod clock_skew;
 mod commits_in_flight;
 mod contention;
 mod cpu_starvation;
+mod damage;
 mod disk_failure;
 mod failover;
 pub(crate) mod fence;
@@ -22,4 +24,6 @@ mod request_threads;
 mod restart;
 mod snapshot;
 mod stale_reads;
+mod state_check;
+mod vault_data;
 mod waiting_renewals;

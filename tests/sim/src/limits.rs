@@ -14,6 +14,8 @@ const GROUPS: &[&[Limit]] = &[
     &[("BACKLOG_TRANSACTIONS_MAX", 2..=8)],
     &[("WINDOW_WRITES_MAX", 1..=32), ("SEGMENT_KEYS", 1..=8)],
     &[("APPLY_ENTRIES_MAX", 1..=3)],
+    &[("UNAPPLIED_BYTES_MAX", 0..=0)],
+    &[("CHECK_STEP_BYTES", 8_000..=32_000)],
     &[("APPEND_BYTES_MAX", 1_000..=8_000)],
     &[("APPEND_WINDOW_REQUESTS", 2..=4)],
     &[("LOG_CACHE_BYTES_MAX", 1..=8_000)],

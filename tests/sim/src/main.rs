@@ -36,6 +36,7 @@ mod runner;
 mod scenario;
 mod shares;
 mod simulation;
+mod state_checks;
 mod watchdog;
 mod workloads;
 mod world;

@@ -64,6 +64,8 @@ pub struct Plan {
     /// How long all nodes are down at the end, if they are. It outlasts the retention times.
     pub outage: Option<Duration>,
     pub is_audited: bool,
+    /// Whether one state check follows another throughout the run.
+    pub checks_states_often: bool,
     pub confirms_reads_by_quorum: bool,
     pub limits: SmallLimits,
     /// Set in a liveness run, which injects none of the `faults`.
@@ -187,6 +189,7 @@ impl Plan {
             fault_gap_ms_max: random.pick(&[1_000, 2_500, 6_000]),
             outage: (!restores && random.chance(15)).then_some(outage),
             is_audited: random.chance(40),
+            checks_states_often: random.chance(60),
             // A read lease relies on a clock that keeps running.
             confirms_reads_by_quorum: faults.contains(&Fault::Freeze) || random.chance(5),
             limits: if random.chance(40) {
@@ -230,6 +233,8 @@ impl Plan {
 
         Self {
             liveness: Some(liveness),
+            // The writes of a check would break the silence that other traffic needs.
+            checks_states_often: matches!(liveness.traffic, Traffic::Steady(_)),
             tick: Duration::from_millis(5),
             snapshot_threshold_bytes: if purges_often { 12_000 } else { 64 << 20 },
             trailing_logs: if purges_often { 5 } else { 10_000 },

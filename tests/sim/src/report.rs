@@ -12,6 +12,7 @@ const OTHER_FAULTS: &[&str] = &[
     "quorum recovery",
     "region lost",
     "slow stream reader",
+    "wrong hash",
 ];
 /// The rare paths of the server and the clients.
 const PATHS: &[&str] = &[
@@ -19,6 +20,7 @@ const PATHS: &[&str] = &[
     "audit log checked",
     "bulk cleanup paced",
     "commit notice merged",
+    "entries wait for apply",
     "graceful shutdown completed",
     "index of past events reused",
     "interrupted demotion completed",
@@ -50,8 +52,14 @@ const PATHS: &[&str] = &[
     "several entries applied in one write",
     "snapshot built",
     "snapshot installed",
+    "state check failed",
+    "state check incomplete",
+    "state check passed",
+    "state check repeated",
+    "state check skipped",
     "stream closed while its renewal waited",
     "stream's renewal waits for an active node",
+    "suspect leader hands over",
     "time index trimmed",
     "transaction conflicted",
     "transaction sequenced after an expiry that it depends on",

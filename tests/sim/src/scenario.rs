@@ -43,6 +43,9 @@ pub async fn run() {
         step("start the traffic", traffic).await;
         liveness.run(client, &injector, &heal).await;
     } else {
+        if plan.checks_states_often && random().chance(30) {
+            world.state_checks.inject_bug();
+        }
         if plan.has_degraded_standby {
             injector.degrade_standby(plan.length, &heal);
         }
@@ -70,7 +73,7 @@ pub async fn run() {
     if plan.is_audited {
         audit::check();
     }
-    check_states().await;
+    check_states(client).await;
     step(
         "report good health",
         health::wait_until_all_are_healthy(client),
@@ -79,7 +82,7 @@ pub async fn run() {
 
     if let Some(outage) = plan.outage {
         step("serve after a long outage", long_outage(client, outage)).await;
-        check_states().await;
+        check_states(client).await;
     }
     if let Some(saved) = saved {
         let Ok(saved) = step("save a snapshot", saved).await else {
@@ -89,6 +92,7 @@ pub async fn run() {
         step("read the restored state", saved.read_back(client)).await;
         check_model();
         step("reach the same state", world.replicas.compare_all()).await;
+        step("pass a state check", world.state_checks.verify(client)).await;
     }
     if plan.recovers {
         recover_quorum(client).await;
@@ -115,10 +119,10 @@ async fn recover_quorum(client: &'static Client) {
         write_through(client, 0..world().plan.nodes),
     )
     .await;
-    check_states().await;
+    check_states(client).await;
 }
 
-async fn check_states() {
+async fn check_states(client: &Client) {
     let replicas = &world().replicas;
     step(
         "delete expired and revoked records",
@@ -126,6 +130,7 @@ async fn check_states() {
     )
     .await;
     step("reach the same state", replicas.compare_all()).await;
+    step("pass a state check", world().state_checks.verify(client)).await;
 }
 
 /// Keeps all nodes down for `outage`, as far as their wall clocks show. Cluster time must follow.
@@ -186,7 +191,8 @@ async fn repair(client: &Client, injector: &Injector, heal: &CancellationToken) 
     heal.cancel();
     world().is_repairing.set(true);
     if let Some(disabled) = disabled {
-        let healthy = (0..world().plan.nodes).filter(|node| *node != disabled);
+        let healthy = (0..world().plan.nodes)
+            .filter(|node| *node != disabled && !world().state_checks.may_withdraw(*node));
         step(
             "serve with a healthy majority",
             write_through(client, healthy),
@@ -195,6 +201,7 @@ async fn repair(client: &Client, injector: &Injector, heal: &CancellationToken) 
         world().count("path", "majority served beside a disabled node");
     }
     heal_last.cancel();
+    world().state_checks.fix_bug();
     step("repair the faults", injector.repaired()).await;
     let all = 0..world().plan.nodes;
     step("serve on every node", write_through(client, all)).await;

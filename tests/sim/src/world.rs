@@ -21,6 +21,7 @@ use crate::{
     report::Summary,
     shares::Shares,
     simulation::{self, Action, Options},
+    state_checks::StateChecks,
 };
 
 thread_local! {
@@ -67,6 +68,7 @@ pub struct World {
     pub last_active: Cell<usize>,
     /// Whether the faults have ended. Long pauses end with them, or a node might never catch up.
     pub is_repairing: Cell<bool>,
+    pub state_checks: StateChecks,
     /// Whether sealed nodes are left sealed.
     pub is_operator_away: Cell<bool>,
     pub root_token: RefCell<String>,
@@ -97,6 +99,7 @@ impl World {
             running: Cell::new(plan.nodes),
             last_active: Cell::default(),
             is_repairing: Cell::default(),
+            state_checks: StateChecks::default(),
             is_operator_away: Cell::default(),
             root_token: RefCell::default(),
             elapsed: Cell::default(),

@@ -43,6 +43,7 @@ const RAREST_PATHS: &[&str] = &[
     "proposed entry failed",
     "replaced key share submitted",
     "snapshot installed",
+    "suspect leader hands over",
     "time index trimmed",
     "transaction sequenced after an expiry that it depends on",
     "write evicted from the conflict window",

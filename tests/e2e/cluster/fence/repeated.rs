@@ -179,3 +179,24 @@ fn the_old_directory_of_a_rejoined_member_cannot_fence() {
         write(&cluster, VOTER).await
     });
 }
+
+/// The only old peer that responds is a follower.
+#[test]
+#[ignore = "system: elections"]
+fn a_member_that_was_removed_while_down_learns_that_from_its_peers() {
+    run(async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        let active = cluster.wait_active().await?;
+        let [removed, follower] = crate::other_nodes_of(active);
+
+        cluster.node_mut(removed)?.kill();
+        let name = cluster.node(removed)?.name.clone();
+        cluster.root_at(active)?.remove_peer(Peer::Name(name)).await?;
+        cluster.node(follower)?.ensure_accepts(&cluster.root()).await?;
+        cluster.node_mut(active)?.process()?.pause();
+
+        recover(&mut cluster, removed, "REMOVED").await?;
+
+        operator(&cluster, removed, "raft fence", "cannot fence")
+    });
+}

@@ -204,7 +204,7 @@ fn damaged_state_is_reported() {
             failed > 0 && counted >= Some(failed),
             "{failed} reads failed, and {counted:?} were counted"
         );
-        wait_ready_with_problem(node, "storage_read_error", "may be damaged").await
+        wait_ready_with_problem(node, "storage_read_error", "is damaged").await
     });
 }
 

@@ -178,6 +178,11 @@ impl Simulation for Platform {
 
     fn reached(&self, name: &'static str) {
         world().count("path", name);
+        world().state_checks.check_path(world().running.get(), name);
+    }
+
+    fn wrong_digest(&self) -> Option<Vec<u8>> {
+        world().state_checks.wrong_digest(world().running.get())
     }
 
     fn queue_size(&self, name: &'static str, size: usize) {

@@ -279,5 +279,8 @@ fn config(node: usize, data: &Path) -> Result<Config, Box<dyn Error>> {
     config.storage.snapshot_threshold_bytes = plan.snapshot_threshold_bytes;
     config.storage.trailing_logs = plan.trailing_logs;
     config.storage.timing.heartbeat_ms = plan.heartbeat_ms;
+    if plan.checks_states_often {
+        config.storage.state_check.interval = std::time::Duration::from_millis(400);
+    }
     Ok(config)
 }

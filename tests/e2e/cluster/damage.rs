@@ -1,0 +1,316 @@
+//! A bit flips in one node's files. The cluster must keep serving, and lose no acknowledged write.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use tenure_tests::server_cluster::{
+    ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, wait_until,
+};
+use tenure_tests::{Random, Scenario};
+
+use super::state_check::{ensure_withdrawn, expect_verdict, restart_suspect, verify};
+use crate::http_client::Http;
+use crate::operations::backup::{restore, save};
+use crate::operations::monitoring::{wait_for_metric, wait_for_problem};
+use crate::support::guides;
+use crate::{ALL_NODES, TestResult, other_nodes_of, run, start};
+
+const SECRETS: usize = 80;
+const SECRET_BYTES: usize = 32 << 10;
+
+#[derive(Clone, Copy, Debug)]
+enum FileKind {
+    State,
+    Snapshot,
+    Log,
+    Manifest,
+    Marker,
+}
+
+impl FileKind {
+    fn matches(self, path: &str) -> bool {
+        match self {
+            Self::State => path.starts_with("state/") && path.ends_with(".sst"),
+            Self::Snapshot => path.starts_with("snapshots/") && !path.contains("OPTIONS"),
+            Self::Log => {
+                path.starts_with("log/") && (path.ends_with(".sst") || path.ends_with(".log"))
+            }
+            Self::Manifest => !path.starts_with("snapshots/") && path.contains("MANIFEST"),
+            Self::Marker => path == "marker",
+        }
+    }
+
+    /// Returns the sizes and paths of a node's files of this kind, smallest first.
+    fn files(self, data: &Path) -> Vec<(u64, PathBuf)> {
+        let mut pending = vec![data.to_owned()];
+        let mut found = Vec::new();
+
+        while let Some(path) = pending.pop() {
+            let size = fs::metadata(&path).map_or(0, |file| file.len());
+            let name = path.strip_prefix(data).unwrap().to_string_lossy().into_owned();
+
+            match fs::read_dir(&path) {
+                Ok(entries) => pending.extend(entries.flatten().map(|entry| entry.path())),
+                Err(_) if size > 0 && self.matches(&name) => found.push((size, path)),
+                Err(_) => {}
+            }
+        }
+
+        found.sort();
+        found
+    }
+}
+
+fn flip(path: &Path, offset: u64, bit: u64) -> TestResult {
+    let file = fs::File::options().read(true).write(true).open(path)?;
+    let mut byte = [0];
+
+    file.read_exact_at(&mut byte, offset)?;
+    Ok(file.write_all_at(&[byte[0] ^ (1 << bit)], offset)?)
+}
+
+/// Flips a random bit, and returns where.
+fn flip_any(data: &Path, kind: FileKind, random: &mut Random) -> TestResult<String> {
+    let files = kind.files(data);
+    ensure!(!files.is_empty(), "the node has no {kind:?} file");
+
+    let (size, path) = random.pick(&files);
+    let offset = match kind {
+        // Only the start of each of its two pages is in use.
+        FileKind::Marker => random.below(2) * 4096 + random.below(64),
+        _ => random.below(*size),
+    };
+
+    flip(path, offset, random.below(8))?;
+    Ok(format!("byte {offset} of {size} in {}", path.display()))
+}
+
+/// Damages a secret in every large table of the state and the snapshot.
+fn damage_secrets(cluster: &mut ServerCluster, index: usize) -> TestResult {
+    let node = cluster.node_mut(index)?;
+    node.process()?.pause();
+
+    // The two can share a file, so they get different bits.
+    for (kind, bit) in [(FileKind::State, 0), (FileKind::Snapshot, 1)] {
+        for (size, path) in kind.files(&node.data) {
+            if size > 8 * SECRET_BYTES as u64 {
+                flip(&path, size / 2, bit)?;
+            }
+        }
+    }
+
+    node.process()?.resume();
+    Ok(())
+}
+
+/// Writes enough for two Raft snapshots, and for a purge of the log.
+async fn write_secrets(cluster: &ServerCluster, index: usize, mount: &str) -> TestResult {
+    let mut http = Http::connect(cluster, index, cluster.root().expose()).await?;
+    let kv = serde_json::json!({"type": "kv"});
+    http.write(&format!("sys/mounts/{mount}"), kv).await?.must_be(204)?;
+
+    for _ in 0..400 {
+        http.write(&format!("{mount}/small"), serde_json::json!({"value": 1}))
+            .await?
+            .must_be(204)?;
+    }
+
+    let secret = serde_json::json!({"value": "x".repeat(SECRET_BYTES)});
+    for number in 0..SECRETS {
+        http.write(&format!("{mount}/{number}"), secret.clone()).await?.must_be(204)?;
+    }
+
+    Ok(())
+}
+
+async fn count_unreadable(cluster: &ServerCluster, index: usize) -> TestResult<usize> {
+    let mut http = Http::connect(cluster, index, cluster.root().expose()).await?;
+    let mut unreadable = 0;
+
+    for number in 0..SECRETS {
+        let value = http.read(&format!("kv/{number}")).await?.text("/data/value");
+        unreadable += usize::from(value.ok() != Some("x".repeat(SECRET_BYTES)));
+    }
+
+    Ok(unreadable)
+}
+
+/// Starts a cluster in which a new member needs a snapshot. Only requested checks run.
+async fn filled_cluster(scenario: &Scenario, nodes: usize) -> TestResult<ServerCluster> {
+    let mut options = ServerOptions::new(nodes)?.with_elections();
+    options.storage =
+        "snapshot_threshold_bytes = 1048576\ntrailing_logs = 100\nstate_check = \"off\"\n"
+            .to_owned();
+    let cluster = start(scenario, options).await?;
+    write_secrets(&cluster, 0, "kv").await?;
+
+    for node in &cluster.nodes {
+        wait_until("the log is purged", WAIT_TIMEOUT, async || {
+            let files = FileKind::Log.files(&node.data);
+            ensure!(
+                files.iter().any(|(_, path)| path.extension() == Some("sst".as_ref())),
+                "{files:?}"
+            );
+            Ok(())
+        })
+        .await?;
+    }
+
+    Ok(cluster)
+}
+
+/// Follows "Replace a member". The harness stands in for the service manager and the key holders.
+async fn follow_runbook(
+    scenario: &Scenario,
+    cluster: &mut ServerCluster,
+    damaged: usize,
+) -> TestResult {
+    let page =
+        guides::read("operations/damaged-nodes.md", &[("node2", &cluster.node(damaged)?.name)])?;
+    let section = page.split("\n## ").find(|section| section.starts_with("Replace a member"));
+    let (before, after) = section
+        .and_then(|steps| steps.split_once("Stop the node"))
+        .ok_or("the runbook has changed")?;
+
+    let healthy = cluster.wait_active_except(&[damaged]).await?;
+    let address = cluster.node(healthy)?.url();
+    let variables = [("TENURE_ADDR", address.as_str())];
+    guides::run_commands(cluster, scenario, before, &variables).await?;
+
+    let node = cluster.node_mut(damaged)?;
+    let aside = node.dir.join(format!("aside-{}", node.process()?.pid()));
+    node.kill();
+    fs::rename(&node.data, aside)?;
+
+    cluster.restart(damaged).await?;
+    cluster.unseal(damaged).await?;
+    cluster.wait_converged().await?;
+    guides::run_commands(cluster, scenario, after, &variables).await.map(drop)
+}
+
+/// The node runs on with the damage, is checked, restarts, and is replaced. It may stop at any point.
+async fn flip_a_bit_in_each_kind_of_file(scenario: &Scenario, is_leader: bool) -> TestResult {
+    use FileKind::*;
+
+    let mut random = scenario.random();
+    let mut cluster = filled_cluster(scenario, 3).await?;
+    let traffic = Traffic::start(&cluster, &ALL_NODES, 2)?;
+
+    for kind in [State, Snapshot, Log, Manifest, Marker] {
+        let active = cluster.wait_active().await?;
+        let victim = if is_leader { active } else { other_nodes_of(active)[0] };
+        let node = cluster.node_mut(victim)?;
+        let data = node.data.clone();
+
+        // A running node would soon overwrite its marker.
+        if matches!(kind, Marker) {
+            node.kill();
+        }
+        let flipped = wait_until("a file is damaged", WAIT_TIMEOUT, async || {
+            flip_any(&data, kind, &mut random)
+        })
+        .await?;
+        traffic.wait_acked(30).await?;
+
+        if !matches!(kind, Marker) {
+            let (code, text) = verify(&cluster, other_nodes_of(victim)[0]).await?;
+            ensure!(text.matches(" agrees ").count() >= 2, "{flipped}: {text}");
+            scenario.log(format!("{flipped}: verify exits with {code}"));
+        }
+
+        cluster.node_mut(victim)?.kill();
+        cluster.wait_active_except(&[victim]).await?;
+        if let Err(error) = cluster.restart(victim).await {
+            ensure!(error.contains("as a new node"), "{flipped}: {error}");
+            scenario.log(format!("{flipped}: the node refuses to start"));
+        }
+        traffic.wait_acked(30).await?;
+
+        follow_runbook(scenario, &mut cluster, victim).await?;
+    }
+
+    traffic.finish().await?.verify(&cluster, &ALL_NODES).await?;
+    for index in ALL_NODES {
+        ensure!(count_unreadable(&cluster, index).await? == 0, "node {index} lost a secret");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "system: elections"]
+fn the_runbook_repairs_each_kind_of_file_on_the_leader() {
+    run(async |scenario| flip_a_bit_in_each_kind_of_file(scenario, true).await);
+}
+
+#[test]
+#[ignore = "system: elections"]
+fn the_runbook_repairs_each_kind_of_file_on_a_standby() {
+    run(async |scenario| flip_a_bit_in_each_kind_of_file(scenario, false).await);
+}
+
+#[test]
+#[ignore = "system: elections"]
+fn a_join_does_not_copy_the_leaders_damage() {
+    run(async |scenario| {
+        let mut cluster = filled_cluster(scenario, 3).await?;
+        let damaged = cluster.wait_active().await?;
+        damage_secrets(&mut cluster, damaged)?;
+
+        let joined = cluster.add_node().await?;
+        cluster.unseal(joined).await?;
+
+        ensure!(count_unreadable(&cluster, joined).await? == 0, "the new node lacks secrets");
+        ensure_withdrawn(&cluster, damaged).await?;
+
+        cluster.wait_converged().await?;
+        follow_runbook(scenario, &mut cluster, damaged).await
+    });
+}
+
+#[test]
+#[ignore = "system: elections"]
+fn a_damaged_standby_withdraws_across_restarts_and_keeps_voting() {
+    run(async |scenario| {
+        let mut cluster = filled_cluster(scenario, 3).await?;
+        let active = cluster.wait_active().await?;
+        let [damaged, other] = other_nodes_of(active);
+
+        // The check must not be misled by the cache.
+        ensure!(count_unreadable(&cluster, damaged).await? == 0, "a secret is unreadable");
+        damage_secrets(&mut cluster, damaged)?;
+        expect_verdict(&cluster, active, 2, " damaged ").await?;
+
+        restart_suspect(&mut cluster, damaged).await?;
+        ensure_withdrawn(&cluster, damaged).await?;
+        wait_for_problem(cluster.node(damaged)?, "storage_read_error", "stopped serving").await?;
+        wait_for_metric(cluster.node(active)?, "tenure_raft_failure_tolerance", Some(0)).await?;
+
+        // These writes need its vote, and make it compact the damaged files.
+        cluster.node_mut(other)?.kill();
+        for mount in ["second", "third", "fourth"] {
+            write_secrets(&cluster, active, mount).await?;
+        }
+        cluster.node(damaged)?.wait_for_log("Compaction error").await?;
+        write_secrets(&cluster, active, "fifth").await
+    });
+}
+
+#[test]
+#[ignore = "system: elections"]
+fn a_single_node_serves_what_it_can_until_a_restore_repairs_it() {
+    run(async |scenario| {
+        let mut cluster = filled_cluster(scenario, 1).await?;
+        let backup = save(&cluster.client()?).await?;
+        damage_secrets(&mut cluster, 0)?;
+
+        expect_verdict(&cluster, 0, 2, " damaged ").await?;
+        let unreadable = count_unreadable(&cluster, 0).await?;
+        ensure!((1..SECRETS / 2).contains(&unreadable), "{unreadable} secrets are unreadable");
+
+        restore(&cluster.client()?, &backup, false).await?;
+
+        ensure!(count_unreadable(&cluster, 0).await? == 0, "the restore lacks secrets");
+        expect_verdict(&cluster, 0, 0, "Success").await
+    });
+}
