@@ -50,6 +50,14 @@ type ClusterServiceClient interface {
 	// Returns this cluster's recoveries, and whether their old members are fenced. Requires `read`
 	// and `sudo` on `sys/storage/raft/fence`.
 	GetFence(ctx context.Context, in *GetFenceRequest, opts ...grpc.CallOption) (*GetFenceResponse, error)
+	// Starts a state check, in which every member hashes its state at one log index, or joins the one
+	// that is running. Returns at once; GetStateCheck reports the progress. Fails with
+	// FAILED_PRECONDITION below cluster version 9. Requires `update` and `sudo` on
+	// `sys/storage/raft/verify`.
+	StartStateCheck(ctx context.Context, in *StartStateCheckRequest, opts ...grpc.CallOption) (*StartStateCheckResponse, error)
+	// Returns the running state check and the last finished one. Requires `read` and `sudo` on
+	// `sys/storage/raft/verify`.
+	GetStateCheck(ctx context.Context, in *GetStateCheckRequest, opts ...grpc.CallOption) (*GetStateCheckResponse, error)
 	// Transfers leadership from the active node to another unsealed, up-to-date voter. Fails with
 	// FAILED_PRECONDITION if there is none. Has no effect in a single-node cluster. Requires `update`
 	// and `sudo` on `sys/step-down`.
@@ -152,6 +160,24 @@ func (c *clusterServiceClient) GetFence(ctx context.Context, in *GetFenceRequest
 	return out, nil
 }
 
+func (c *clusterServiceClient) StartStateCheck(ctx context.Context, in *StartStateCheckRequest, opts ...grpc.CallOption) (*StartStateCheckResponse, error) {
+	out := new(StartStateCheckResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.ClusterService/StartStateCheck", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) GetStateCheck(ctx context.Context, in *GetStateCheckRequest, opts ...grpc.CallOption) (*GetStateCheckResponse, error) {
+	out := new(GetStateCheckResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.ClusterService/GetStateCheck", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterServiceClient) StepDown(ctx context.Context, in *StepDownRequest, opts ...grpc.CallOption) (*StepDownResponse, error) {
 	out := new(StepDownResponse)
 	err := c.cc.Invoke(ctx, "/tenure.v1.ClusterService/StepDown", in, out, opts...)
@@ -234,6 +260,14 @@ type ClusterServiceServer interface {
 	// Returns this cluster's recoveries, and whether their old members are fenced. Requires `read`
 	// and `sudo` on `sys/storage/raft/fence`.
 	GetFence(context.Context, *GetFenceRequest) (*GetFenceResponse, error)
+	// Starts a state check, in which every member hashes its state at one log index, or joins the one
+	// that is running. Returns at once; GetStateCheck reports the progress. Fails with
+	// FAILED_PRECONDITION below cluster version 9. Requires `update` and `sudo` on
+	// `sys/storage/raft/verify`.
+	StartStateCheck(context.Context, *StartStateCheckRequest) (*StartStateCheckResponse, error)
+	// Returns the running state check and the last finished one. Requires `read` and `sudo` on
+	// `sys/storage/raft/verify`.
+	GetStateCheck(context.Context, *GetStateCheckRequest) (*GetStateCheckResponse, error)
 	// Transfers leadership from the active node to another unsealed, up-to-date voter. Fails with
 	// FAILED_PRECONDITION if there is none. Has no effect in a single-node cluster. Requires `update`
 	// and `sudo` on `sys/step-down`.
@@ -284,6 +318,12 @@ func (UnimplementedClusterServiceServer) Fence(context.Context, *FenceRequest) (
 }
 func (UnimplementedClusterServiceServer) GetFence(context.Context, *GetFenceRequest) (*GetFenceResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method GetFence not implemented")
+}
+func (UnimplementedClusterServiceServer) StartStateCheck(context.Context, *StartStateCheckRequest) (*StartStateCheckResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method StartStateCheck not implemented")
+}
+func (UnimplementedClusterServiceServer) GetStateCheck(context.Context, *GetStateCheckRequest) (*GetStateCheckResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method GetStateCheck not implemented")
 }
 func (UnimplementedClusterServiceServer) StepDown(context.Context, *StepDownRequest) (*StepDownResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method StepDown not implemented")
@@ -457,6 +497,42 @@ func _ClusterService_GetFence_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_StartStateCheck_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StartStateCheckRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).StartStateCheck(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.ClusterService/StartStateCheck",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).StartStateCheck(ctx, req.(*StartStateCheckRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_GetStateCheck_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetStateCheckRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).GetStateCheck(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.ClusterService/GetStateCheck",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).GetStateCheck(ctx, req.(*GetStateCheckRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ClusterService_StepDown_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(StepDownRequest)
 	if err := dec(in); err != nil {
@@ -582,6 +658,14 @@ var _ClusterService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetFence",
 			Handler:    _ClusterService_GetFence_Handler,
+		},
+		{
+			MethodName: "StartStateCheck",
+			Handler:    _ClusterService_StartStateCheck_Handler,
+		},
+		{
+			MethodName: "GetStateCheck",
+			Handler:    _ClusterService_GetStateCheck_Handler,
 		},
 		{
 			MethodName: "StepDown",

@@ -152,7 +152,8 @@ const (
 	ErrorReason_ERROR_REASON_KEYRING ErrorReason = 52
 	// UNAVAILABLE. The keyring has not been replicated to this node yet. Retry.
 	ErrorReason_ERROR_REASON_NOT_REPLICATED ErrorReason = 53
-	// UNAVAILABLE. There is currently no active node. Nothing was applied.
+	// UNAVAILABLE. There is currently no active node, or this node cannot serve and another one can.
+	// Nothing was applied.
 	ErrorReason_ERROR_REASON_NO_ACTIVE_NODE ErrorReason = 54
 	// UNAVAILABLE. The active node was lost during the call. The `applied` metadata indicates whether
 	// the call may have been applied.
