@@ -284,6 +284,54 @@ tests:
       - {alertname: TenureStorageReadError, eval_time: 26m}
   - interval: 1m
     input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="state_diverged"}
+        values: 0x4 1x19 0x20
+    alert_rule_test:
+      - {alertname: TenureStateDiverged, eval_time: 4m}
+      - alertname: TenureStateDiverged
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: tenure, instance: a, kind: state_diverged, severity: critical}
+            exp_annotations:
+              summary: The state of a differs from the majority's.
+              runbook: docs/operations/runbooks.md#tenurestatediverged
+      - {alertname: TenureProblem, eval_time: 20m}
+      - {alertname: TenureStateDiverged, eval_time: 28m}
+  # A failover: no node is active at 6m.
+  - interval: 1m
+    input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="state_check_failed"}
+        values: 0x4 1 0x39
+      - series: tenure_problem{job="tenure",instance="b",kind="state_check_failed"}
+        values: 0x6 1x17 0x20
+    alert_rule_test:
+      - {alertname: TenureStateCheckFailed, eval_time: 4m}
+      - alertname: TenureStateCheckFailed
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: tenure, severity: critical}
+            exp_annotations:
+              summary: The last state check of tenure found damage or differing states.
+              runbook: docs/operations/runbooks.md#tenurestatecheckfailed
+      - {alertname: TenureProblem, eval_time: 20m}
+      - {alertname: TenureStateCheckFailed, eval_time: 28m}
+  - interval: 1m
+    input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="state_check_overdue"}
+        values: 0x4 1x19 0x20
+    alert_rule_test:
+      - {alertname: TenureStateCheckOverdue, eval_time: 9m}
+      - alertname: TenureStateCheckOverdue
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: tenure, severity: warning}
+            exp_annotations:
+              summary: No recent state check of tenure has covered every member.
+              runbook: docs/operations/runbooks.md#tenurestatecheckoverdue
+      - {alertname: TenureProblem, eval_time: 20m}
+      - {alertname: TenureStateCheckOverdue, eval_time: 28m}
+  - interval: 1m
+    input_series:
       - series: tenure_problem{job="tenure",instance="a",kind="disk_nearly_full"}
         values: 0x4 1x19 0x20
     alert_rule_test:

@@ -135,6 +135,11 @@ def main(binary: Path, directory: Path, write: bool) -> None:
             and not server.values(f'ALERTS{{job="tenure"}} unless {expected}'),
         )
 
+        # The check must finish before the kill, or it would be incomplete.
+        nodes[0].call("POST", "sys/storage/raft/verify", {})
+        passed = 'sum(tenure_state_check_verdict{job="tenure", verdict="passed"})'
+        wait_for("all nodes to report a passed state check", lambda: server.values(passed) == [3])
+
         victim = next(node for node in nodes if not node.is_active())
         victim.stop(kill=True)
         survivors = [node for node in nodes if node is not victim]

@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { create, toBinary } from "@bufbuild/protobuf";
+import { create, type DescMessage, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
+import { timestampNow } from "@bufbuild/protobuf/wkt";
 import type { Page } from "playwright-core";
+import { GetClusterStatusResponseSchema, MemberRole } from "../src/gen/tenure/v1/cluster_pb";
 import { GetSealStatusResponseSchema } from "../src/gen/tenure/v1/seal_pb";
 import { parseMetrics, total } from "../src/screens/cluster/metrics";
 import { GENERAL_RUNBOOK, RUNBOOKS } from "../src/screens/cluster/runbooks";
@@ -12,6 +14,25 @@ import { Cluster, until } from "./harness/servers";
 
 const member = (page: Page, name: string) =>
   page.getByRole("table", { name: "Members" }).getByRole("row").filter({ hasText: name });
+
+const stateCheck = (page: Page) => page.locator(".card").filter({ hasText: "Last state check" });
+
+/** Responds to every later call of an RPC with `response`. */
+async function replaceResponse<Schema extends DescMessage>(
+  page: Page,
+  method: string,
+  schema: Schema,
+  response: MessageInitShape<Schema>,
+): Promise<void> {
+  const frame = (flags: number, payload: Uint8Array) =>
+    Buffer.from([flags, 0, 0, payload.length >> 8, payload.length & 255, ...payload]);
+  const body = Buffer.concat([
+    frame(0, toBinary(schema, create(schema, response))),
+    frame(128, Buffer.from("grpc-status:0")),
+  ]);
+
+  await page.route(`**/${method}`, (route) => route.fulfill({ contentType: "application/grpc-web+proto", body }));
+}
 
 async function confirm(page: Page, action: string, typed?: string): Promise<void> {
   await control(page, action).click();
@@ -77,16 +98,65 @@ test("cluster: a problem of an unknown kind is shown as text", {}, async (t) => 
   const page = await t.member("leases");
   // A healthy server reports no such problem, so its response is replaced.
   const status = { type: MARKUP, version: MARKUP, problems: [{ kind: "constructor", text: MARKUP }] };
-  const frame = (flags: number, payload: Uint8Array) =>
-    Buffer.from([flags, 0, 0, payload.length >> 8, payload.length & 255, ...payload]);
-  const body = Buffer.concat([
-    frame(0, toBinary(GetSealStatusResponseSchema, create(GetSealStatusResponseSchema, { status }))),
-    frame(128, Buffer.from("grpc-status:0")),
-  ]);
-  await page.route("**/GetSealStatus", (route) => route.fulfill({ contentType: "application/grpc-web+proto", body }));
+  await replaceResponse(page, "GetSealStatus", GetSealStatusResponseSchema, { status });
   await control(page, "Cluster").click();
   await see(page.getByRole("region", { name: "A node reports a problem" }), MARKUP);
   await t.inspect(page, "cluster-markup");
+});
+
+test("cluster: a state check passes, and the page shows when", {}, async (t) => {
+  const page = await t.admin("cluster");
+  await t.cluster.write("sys/storage/raft/verify");
+
+  await see(stateCheck(page), /^Passed$/);
+  await see(stateCheck(page), "just now");
+  assert.deepEqual(await stateCheck(page).locator("dt").allTextContents(), ["Verdict", "Finished"]);
+});
+
+test("cluster: a failed state check lists its findings, and a suspect member is marked", {}, async (t) => {
+  const page = await t.admin("leases");
+  await replaceResponse(page, "GetClusterStatus", GetClusterStatusResponseSchema, {
+    members: [
+      { nodeId: 1n, name: "first", role: MemberRole.VOTER, state: {}, leader: true, active: true },
+      { nodeId: 2n, name: "second", role: MemberRole.VOTER, state: { suspect: true } },
+      { nodeId: 3n, name: "third", role: MemberRole.VOTER, state: {} },
+    ],
+    lastStateCheck: {
+      verdict: "failed",
+      finishTime: timestampNow(),
+      members: [
+        { name: "first", result: "agrees" },
+        { name: "second", result: "diverged", detail: MARKUP },
+        { name: "third", result: "missing", detail: "its disk is nearly full" },
+      ],
+    },
+  });
+  await control(page, "Cluster").click();
+
+  await see(stateCheck(page), /^Failed$/);
+  await see(stateCheck(page), `Diverged ${MARKUP}`);
+  await see(stateCheck(page), "No result its disk is nearly full");
+  await see(stateCheck(page), "None yet");
+  await gone(stateCheck(page).getByText("first"));
+
+  await see(member(page, "second"), "Suspect");
+  await see(page, "Needs attention");
+  await see(page, "cannot survive the loss of a voter");
+  await t.inspect(page, "cluster-state-check");
+});
+
+test("cluster: the page explains why there is no state check", {}, async (t) => {
+  const page = await t.admin("leases");
+  const setVersion = (clusterVersion: number) =>
+    replaceResponse(page, "GetSealStatus", GetSealStatusResponseSchema, { status: { ha: { clusterVersion } } });
+
+  await replaceResponse(page, "GetClusterStatus", GetClusterStatusResponseSchema, {});
+  await setVersion(8);
+  await control(page, "Cluster").click();
+  await see(stateCheck(page), "require cluster version 9, and this cluster is at version 8");
+
+  await setVersion(9);
+  await see(stateCheck(page), "No state check has finished yet");
 });
 
 test("cluster: open pages follow a leader kill, a lost quorum and the recovery", { cluster: true }, async (t) => {

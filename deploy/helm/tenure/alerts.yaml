@@ -112,6 +112,26 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} failed to read its own data."
           runbook: docs/operations/runbooks.md#tenurestoragereaderror
+      - alert: TenureStateDiverged
+        expr: tenure_problem{kind="state_diverged"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The state of {{ $labels.instance }} differs from the majority's."
+          runbook: docs/operations/runbooks.md#tenurestatediverged
+      # Only the active node reports this problem. The range keeps the alert firing across a failover.
+      - alert: TenureStateCheckFailed
+        expr: max by (namespace, job) (max_over_time(tenure_problem{kind="state_check_failed"}[2m])) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The last state check of {{ $labels.job }} found damage or differing states."
+          runbook: docs/operations/runbooks.md#tenurestatecheckfailed
+      - alert: TenureStateCheckOverdue
+        expr: max by (namespace, job) (tenure_problem{kind="state_check_overdue"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No recent state check of {{ $labels.job }} has covered every member."
+          runbook: docs/operations/runbooks.md#tenurestatecheckoverdue
       - alert: TenureDiskNearlyFull
         expr: tenure_problem{kind="disk_nearly_full"} == 1
         for: 5m
@@ -182,7 +202,8 @@ groups:
           tenure_problem{
             kind!~"audit_blocked|audit_records_dropped",
             kind!~"backup_overdue|certificate_expiring|dead_non_voter|dead_voter|disk_nearly_full",
-            kind!~"no_quorum|revocation_backlog|seal_check_failed|seal_provider_failing|storage_read_error"
+            kind!~"no_quorum|revocation_backlog|seal_check_failed|seal_provider_failing",
+            kind!~"state_check_failed|state_check_overdue|state_diverged|storage_read_error"
           } == 1
           or (tenure_problem{kind="no_quorum"} == 1
             and on (namespace, job, instance) tenure_raft_non_voter == 1)

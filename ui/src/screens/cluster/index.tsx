@@ -16,6 +16,7 @@ import "./cluster.css";
 import { Members } from "./members";
 import { type ClusterState, failureTolerance, isResponder, STATUS_PATH, useClusterState } from "./model";
 import { currentProblems, ProblemCard } from "./problems";
+import { LastStateCheck } from "./state-check";
 
 function health(state: ClusterState): [label: string, tone: Tone] | undefined {
   const { seal, status } = state;
@@ -24,7 +25,10 @@ function health(state: ClusterState): [label: string, tone: Tone] | undefined {
   if (seal.data.ha?.noQuorum || status.data?.withoutQuorum) return ["No quorum", "danger"];
   const members = status.data?.members;
   if (members ? !members.some((member) => member.active) : !seal.data.ha?.leaderAddress) return ["No leader", "danger"];
-  const isImpaired = status.error || members?.some((member) => !member.state || member.state.sealed);
+  const isImpaired =
+    status.error ||
+    status.data?.lastStateCheck?.verdict === "failed" ||
+    members?.some((member) => !member.state || member.state.sealed || member.state.suspect);
   return isImpaired || currentProblems(state).length > 0 ? ["Needs attention", "warning"] : ["Healthy", "success"];
 }
 
@@ -112,6 +116,7 @@ function RunningCluster() {
       commands={[
         ["Print this node's status and problems", cli("status")],
         status.data !== null && ["List the members", cli("operator raft list-peers")],
+        status.data !== null && ["Compare the members' states", cli("operator raft verify")],
         active.data !== null && ["Print the metrics", cli("operator metrics")],
       ]}
       actions={state.seal.data?.ha?.expirationHeld && <ResumeExpiration onDone={state.reload} />}
@@ -130,6 +135,9 @@ function RunningCluster() {
               ))}
               <Charts state={state} />
               {status.data !== null && <Members state={state} />}
+              {status.data && (
+                <LastStateCheck check={status.data.lastStateCheck} clusterVersion={seal.ha?.clusterVersion} />
+              )}
               <SealAndVersion seal={seal} state={state} />
               {status.data === null && active.data === null ? (
                 <p class="muted">

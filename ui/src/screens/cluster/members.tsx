@@ -14,6 +14,7 @@ const ROLES: Partial<Record<MemberRole, string>> = {
 
 function State({ member: { state, active } }: { member: Member }) {
   if (!state) return <Badge tone="danger">Unreachable</Badge>;
+  if (state.suspect) return <Badge tone="danger">Suspect</Badge>;
   if (state.sealed) return <Badge tone="warning">Sealed</Badge>;
   if (state.diskStalled) return <Badge tone="danger">Disk stalled</Badge>;
   if (state.lagging) return <Badge tone="warning">Lagging</Badge>;

@@ -89,6 +89,6 @@ export function lag({ committedIndex }: GetClusterStatusResponse, { state }: Mem
 /** Returns how many more voters can fail before the quorum is lost. A sealed node still votes. */
 export function failureTolerance({ members }: GetClusterStatusResponse): number {
   const voters = members.filter((member) => member.role === MemberRole.VOTER);
-  const available = voters.filter(({ state }) => state && !state.diskStalled && !state.lagging);
+  const available = voters.filter(({ state }) => state && !state.suspect && !state.diskStalled && !state.lagging);
   return Math.max(0, available.length - Math.floor(voters.length / 2) - 1);
 }
