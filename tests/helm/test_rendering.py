@@ -32,6 +32,9 @@ REJECTED = [
     ("server.standalone.config=x", "server.standalone.enabled"),
     ("server.ha.raft.config=x", "health_address"),
     ("server.ha.raft.config=x,server.ha.raft.readConfirmation=quorum", "set read_confirmation"),
+    ("server.ha.raft.config=x,server.ha.raft.stateCheck=report", "set state_check in"),
+    ("server.ha.raft.config=x,server.ha.raft.stateCheckInterval=12h", "set state_check_interval"),
+    ("server.ha.raft.stateCheck=false", "stateCheck"),
     ("server.ha.disruptionBudget.maxUnavailable=2", "quorum"),
     ("server.serviceAccount.serviceDiscovery.enabled=false", "server.service.active.enabled"),
     ("server.serviceAccount.create=false", "server.serviceAccount.name"),
@@ -170,6 +173,18 @@ class Rendering(unittest.TestCase):
         resources = render("--set", "server.ha.raft.readConfirmation=quorum")
         self.assertRegex(str(resources), r'storage "raft" \{[^}]*read_confirmation = "quorum"')
         self.assertNotIn("read_confirmation", str(variant("default")))
+
+    def test_state_checks_are_configured_on_voters_and_read_replicas(self) -> None:
+        values = "server.ha.raft.stateCheck=off,server.ha.raft.stateCheckInterval=12h"
+        resources = render("--set", values, "--set", "server.readReplicas.count=1")
+
+        configs = [text for text in map(str, resources.values()) if 'storage "raft"' in text]
+        self.assertEqual(len(configs), 2)
+        for config in configs:
+            self.assertRegex(config, r'storage "raft" \{[^}]*state_check = "off"')
+            self.assertRegex(config, r'storage "raft" \{[^}]*state_check_interval = "12h"')
+
+        self.assertNotIn("state_check", str(variant("default")))
 
     def test_the_injector_gets_an_external_ca_and_disabled_native_sidecars(self) -> None:
         values = "tls.secretName=external-ca,injector.agentDefaults.nativeSidecar=false"

@@ -83,6 +83,12 @@ server:
       # "lease" (the server's default) or "quorum". Use quorum if a hypervisor can pause the
       # Kubernetes nodes. It adds a round trip to each read on the active node.
       readConfirmation: ""
+      # With "enforce" (the server's default), a node stops serving if its state differs from the
+      # majority's. "report" only raises a problem. "off" also skips automatic state checks; quote
+      # it, or YAML reads it as false.
+      stateCheck: ""
+      # The time between automatic state checks, such as "12h". The server's default is 24 hours.
+      stateCheckInterval: ""
       # HCL that replaces the generated listener, storage, telemetry and service_registration
       # stanzas. Prefer extraConfig. It must keep ports 8200, 8201, 8202 (health_address) and 9200,
       # and the certificate in /etc/tenure/tls.

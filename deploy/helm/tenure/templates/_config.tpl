@@ -73,6 +73,12 @@ storage "raft" {
   {{- with .Values.server.ha.raft.readConfirmation }}
   read_confirmation = {{ quote . }}
   {{- end }}
+  {{- with .Values.server.ha.raft.stateCheck }}
+  state_check = {{ quote . }}
+  {{- end }}
+  {{- with .Values.server.ha.raft.stateCheckInterval }}
+  state_check_interval = {{ quote . }}
+  {{- end }}
   {{- if include "tenure.ha" . }}
   {{- if .isReadReplica }}
   retry_join_as_non_voter = true

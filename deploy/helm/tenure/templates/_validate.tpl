@@ -160,8 +160,10 @@ says whether any rule separates the pods. Takes (list $ NAME COMPONENT VALUES KE
 
 {{- if or $server.ha.raft.config $server.standalone.config }}
   {{- $key := include "tenure.ha" . | empty | ternary "server.standalone.config" "server.ha.raft.config" }}
-  {{- if $server.ha.raft.readConfirmation }}
-    {{- fail (printf "server.ha.raft.readConfirmation has no effect with %s: set read_confirmation in its storage stanza" $key) }}
+  {{- range list "readConfirmation" "stateCheck" "stateCheckInterval" }}
+    {{- if get $server.ha.raft . }}
+      {{- fail (printf "server.ha.raft.%s has no effect with %s: set %s in its storage stanza" . $key (snakecase .)) }}
+    {{- end }}
   {{- end }}
   {{- /* Nothing outside the pod reaches a loopback address. */}}
   {{- $reachable := regexReplaceAll `"(127\.[\d.]+|localhost|\[::1\]):\d+"` $config `"loopback"` }}
