@@ -58,6 +58,8 @@ enum Run {
     Compare(runs::compare::Arguments),
     /// Measure throughput, memory, disk, recovery and cleanup with a million tokens
     Growth(runs::growth::Arguments),
+    /// Measure kv reads and memory during a state check of a million tokens
+    StateCheck(runs::state_check::Arguments),
     /// Measure the pause in writes when the active node is killed
     Failover(runs::failover::Arguments),
     /// Measure memory, idle CPU usage and failover with thousands of connected clients
@@ -114,6 +116,7 @@ async fn run_benchmark(run: Run, dir: Option<PathBuf>) -> Outcome<()> {
     match run {
         Run::Compare(arguments) => runs::compare::run(arguments, &dir).await,
         Run::Growth(arguments) => runs::growth::run(arguments, &dir).await,
+        Run::StateCheck(arguments) => runs::state_check::run(arguments, &dir).await,
         Run::Failover(arguments) => runs::failover::run(arguments, &dir).await,
         Run::Fleet(arguments) => runs::fleet::run(arguments, &dir).await,
         Run::Ready(arguments) => runs::ready::run(arguments, &dir).await,

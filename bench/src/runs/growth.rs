@@ -71,25 +71,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let mut fixture = Fixture::create(&endpoint, tenure.keys.root.expose()).await?;
     let empty = measure(&mut tenure, &fixture).await?;
 
-    let mut rates = Vec::new();
-    let mut created = 0.0;
-    let mut failed_logins = 0;
-    while created < f64::from(arguments.tokens) {
-        let Sample {
-            rate,
-            successes,
-            failures,
-            ..
-        } = run_slice(&mut tenure, &fixture, Workload::Login).await?;
-        failed_logins += failures;
-        created += successes as f64;
-        rates.push(rate);
-        eprintln!(
-            "{} tokens, {rate:.0} logins per second",
-            format_count(created)
-        );
-    }
-
+    let (rates, failed_logins) = fill(&mut tenure, &fixture, arguments.tokens).await?;
     let full = measure(&mut tenure, &fixture).await?;
 
     let mut report = Report::default();
@@ -163,7 +145,35 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     report.finish(arguments.page.as_deref())
 }
 
-fn format_mib(mib: u64) -> String {
+/// Logs in until `tokens` tokens are created. Returns each slice's rate, and the number of failed logins.
+pub(super) async fn fill(
+    tenure: &mut Tenure,
+    fixture: &Fixture,
+    tokens: u32,
+) -> Outcome<(Vec<f64>, u64)> {
+    let mut rates = Vec::new();
+    let mut created = 0.0;
+    let mut failed_logins = 0;
+    while created < f64::from(tokens) {
+        let Sample {
+            rate,
+            successes,
+            failures,
+            ..
+        } = run_slice(tenure, fixture, Workload::Login).await?;
+        failed_logins += failures;
+        created += successes as f64;
+        rates.push(rate);
+        eprintln!(
+            "{} tokens, {rate:.0} logins per second",
+            format_count(created)
+        );
+    }
+
+    Ok((rates, failed_logins))
+}
+
+pub(super) fn format_mib(mib: u64) -> String {
     format!("{} MiB", format_count(mib as f64))
 }
 
@@ -188,7 +198,11 @@ async fn run_cli(tenure: &mut Tenure, arguments: &[&str]) -> Outcome<(String, Du
     Ok((text, started.elapsed()))
 }
 
-async fn run_slice(tenure: &mut Tenure, fixture: &Fixture, workload: Workload) -> Outcome<Sample> {
+pub(super) async fn run_slice(
+    tenure: &mut Tenure,
+    fixture: &Fixture,
+    workload: Workload,
+) -> Outcome<Sample> {
     let endpoint = tenure.http_endpoint(TargetNode::Active).await?;
     let sample = fixture
         .measure_http(workload, &endpoint, FILL_CLIENTS, SLICE)
