@@ -26,6 +26,8 @@ pub(crate) fn is_damage(error: &impl Display) -> bool {
     [
         "Corruption: ",
         "While pread offset",
+        "While reading file sequentially",
+        "No such file or directory: while link file to",
         "No such file or directory: While open a file for random read",
     ]
     .iter()

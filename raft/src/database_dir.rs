@@ -11,7 +11,7 @@ use crate::{damage, files};
 /// except `own_files`.
 pub(crate) fn list_and_warn(
     parent: &Path,
-    is_generated: fn(&str) -> bool,
+    is_generated: impl Fn(&str) -> bool,
     own_files: &[&str],
 ) -> io::Result<Vec<String>> {
     let (own, mut others): (Vec<_>, Vec<_>) = files::names_in(parent)?
@@ -28,8 +28,12 @@ pub(crate) fn list_and_warn(
 pub(crate) fn is_own(dir: &Path) -> bool {
     !dir.is_symlink()
         && files::names_in(dir).is_ok_and(|names| {
+            // Log files are often named by their date, too.
+            let has_only_logs =
+                !names.is_empty() && names.iter().all(|name| name.ends_with(".log"));
+
             names.iter().any(|name| name == "CURRENT")
-                || names.iter().all(|name| is_database_file(name))
+                || (names.iter().all(|name| is_database_file(name)) && !has_only_logs)
         })
 }
 
@@ -41,13 +45,41 @@ pub(crate) fn has_database_files(dir: &Path) -> io::Result<bool> {
             .any(|name| is_database_file(name)))
 }
 
-/// Warns about the entries of a database's directory that are not its own.
-pub(crate) fn warn_about_other_files(dir: &Path) -> io::Result<()> {
+/// Warns about the entries of a database's directory that are not its own. Fails if RocksDB would
+/// take one for a write-ahead log, which it replays and deletes.
+pub(crate) fn check_other_files(dir: &Path) -> io::Result<()> {
     let mut names = files::names_in(dir)?;
+
+    if let Some(name) = find_false_wal(&names) {
+        return Err(io::Error::other(format!(
+            "{} was not created by Tenure, and opening the database would delete it; move it out \
+             of this reserved directory",
+            dir.join(name).display()
+        )));
+    }
+
     names.retain(|name| !is_database_file(name));
 
     warn_about(dir, &names);
     Ok(())
+}
+
+/// Returns a name such as `1.log` or `20261231.log`. RocksDB numbers all its files from one counter,
+/// and replaces its manifest long before that has advanced by millions.
+fn find_false_wal(names: &[String]) -> Option<&String> {
+    const DISTANCE_MAX: u64 = 10_000_000;
+
+    let manifests = names
+        .iter()
+        .filter_map(|name| name.strip_prefix("MANIFEST-")?.parse().ok());
+    let number_max = DISTANCE_MAX.saturating_add(manifests.max().unwrap_or(0));
+
+    names.iter().find(|name| {
+        let number = name
+            .strip_suffix(".log")
+            .and_then(|stem| stem.parse::<u64>().ok());
+        number.is_some_and(|number| number > number_max || !is_database_file(name))
+    })
 }
 
 /// Removes a database's files, and then its directory unless that holds anything else.
@@ -74,7 +106,8 @@ pub(crate) fn remove(dir: &Path) -> io::Result<()> {
     }
 }
 
-fn warn_about(dir: &Path, names: &[String]) {
+/// Warns that these entries of `dir` are not Tenure's.
+pub(crate) fn warn_about(dir: &Path, names: &[String]) {
     const NAMES_MAX: usize = 10;
 
     if !names.is_empty() {

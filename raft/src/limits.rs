@@ -168,6 +168,8 @@ pub const RESTORE_TABLE_BYTES: u64 = 64 << 20;
 
 /// A scan reads this much with one iterator, so that it never pins obsolete files for long.
 pub const CHECK_STEP_BYTES: u64 = 1 << 20;
+/// The files of a state up to this size are verified whole, which cannot be paced.
+pub const CHECK_UNPACED_BYTES_MAX: u64 = 64 << 20;
 /// The highest rate of a scan.
 pub const CHECK_BYTES_PER_SECOND: u64 = 16 << 20;
 /// A scan stops when the disk has less free space, because it retains overwritten rows.

@@ -195,6 +195,13 @@ pub(crate) fn set_compactions_paused(db: &DB, is_paused: bool) -> Result<(), roc
     db.set_options(&[("disable_auto_compactions", &is_paused.to_string())])
 }
 
+/// Returns the options for a read of the state that ignores rows which are not flushed yet.
+pub(crate) fn read_flushed() -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.set_read_tier(rocksdb::ReadTier::Persisted);
+    options
+}
+
 /// Returns the options for a seek that fails as incomplete instead of skipping deleted rows.
 pub(crate) fn read_one_row() -> ReadOptions {
     let mut options = ReadOptions::default();

@@ -790,6 +790,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
             active: leader,
             healthy: Some(leader),
             state: leader.then(|| v1::MemberState {
+                suspect: false,
                 sealed: false,
                 applied_index: 41,
                 clock_skew: None,
@@ -800,6 +801,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
             }),
         };
         Ok(Response::new(v1::GetClusterStatusResponse {
+            last_state_check: None,
             cluster_id: "an-id".into(),
             cluster_name: "fake".into(),
             members: vec![member(1, true), member(2, false)],

@@ -4,7 +4,7 @@
 use super::{Capability, STRICTER_ROUTES};
 
 /// The paths that require `sudo`. A trailing slash matches every path under it.
-const SUDO_PATHS: [&str; 28] = [
+const SUDO_PATHS: [&str; 29] = [
     "auth/token/accessors",
     "auth/token/revoke-entity",
     "auth/token/revoke-orphan",

@@ -108,7 +108,7 @@ impl LogStore {
         };
 
         files::create_private_dir(&log_path)?;
-        database_dir::warn_about_other_files(&log_path)?;
+        database_dir::check_other_files(&log_path)?;
 
         let mut options = options.clone();
         let damage = watch_for_damage(&log_path, &mut options)?;

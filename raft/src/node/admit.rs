@@ -96,6 +96,13 @@ impl Node {
             }
         };
 
+        // A second copy of this state could outvote the right one.
+        if self.is_divergence_enforced() {
+            return Err(Status::unavailable(
+                "the leader's state has diverged; unseal a healthy voter first",
+            ));
+        }
+
         check_joining_node(core, &request)?;
         core.check_role_is_supported(member.role)
             .map_err(|error| Status::failed_precondition(error.to_string()))?;

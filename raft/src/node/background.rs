@@ -286,8 +286,8 @@ impl Node {
             if core.leadership().is_none() {
                 continue;
             }
-            if !self.shared.unsealed.load(Ordering::Acquire) {
-                // A sealed leader cannot become active, so transfer to an unsealed voter.
+            if !self.shared.unsealed.load(Ordering::Acquire) || core.state.is_unusable() {
+                // Such a leader cannot serve, so transfer to an unsealed voter.
                 let _ = self.transfer_leadership(None).await;
                 continue;
             }

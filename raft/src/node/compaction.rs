@@ -94,6 +94,10 @@ impl Node {
 
         loop {
             sleep(TICK).await;
+            if self.preserves_history(core) {
+                continue;
+            }
+
             if core.log.bytes_since_purge() >= self.shared.config.snapshot_log_bytes {
                 self.snapshot().await;
             }
@@ -113,6 +117,15 @@ impl Node {
 
             self.shared.peers.progress().set_overdue_purge(plan.overdue);
         }
+    }
+
+    /// Returns whether this node keeps its snapshot and its whole log. Peers would reject a snapshot of
+    /// a damaged state, so the log may be the only way to bring a healthy one up to date.
+    pub(super) fn preserves_history(&self, core: &Core) -> bool {
+        // A compaction of the log needs space for a second copy.
+        let needed = LOG_HOLD_DISK_FREE_BYTES + core.log.bytes_since_purge();
+
+        core.state.is_damaged() && self.disk().is_none_or(|disk| disk.free >= needed)
     }
 
     fn retention(&self, core: &Core, scheduled: u64) -> Retention {

@@ -159,7 +159,7 @@ impl Node {
             .filter(|id| target.is_none_or(|target| target == *id))
             .filter_map(|id| Some((id, self.recent_sample(core, id)?)))
             .filter(|(_, sample)| sample.unsealed && !sample.disk_stalled)
-            .filter(|(_, sample)| accepts_suspects || !sample.suspect)
+            .filter(|(_, sample)| !sample.suspect || (accepts_suspects && !sample.blocked))
             .collect();
         transfer_candidates
             .sort_by_key(|(id, sample)| (sample.suspect, Reverse(sample.last_log_index), *id));

@@ -142,7 +142,7 @@ pub enum StartError {
     /// A file that the node needs to start is damaged.
     #[error(
         "the data in {} is damaged: {error}. Move that directory aside and join the cluster as a new \
-         node, or restore a snapshot if this is the only node",
+         node. If this is the only node, see docs/operations/damaged-nodes.md",
         dir.display()
     )]
     Damaged {

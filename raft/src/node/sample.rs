@@ -34,7 +34,7 @@ pub(crate) struct PeerSample {
     pub apply_backlog: bool,
     /// Whether its state is damaged or has diverged.
     pub suspect: bool,
-    /// Whether it rejects requests for a reason outside the store.
+    /// Whether it rejects all requests although it is unsealed.
     pub blocked: bool,
     /// Its part in the running state check.
     pub state_scan: Option<Arc<StateScan>>,

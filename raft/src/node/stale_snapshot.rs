@@ -58,7 +58,9 @@ impl Node {
             let state = core.state.clone();
             let obsolete = spawn_blocking(move || state.obsolete_snapshot_bytes()).await;
             // An error means that the state is being replaced, or the watchdog reports it.
-            if matches!(obsolete, Ok(Ok(bytes)) if bytes > bytes_max) {
+            if matches!(obsolete, Ok(Ok(bytes)) if bytes > bytes_max)
+                && !self.preserves_history(core)
+            {
                 self.snapshot().await;
             }
         }

@@ -88,9 +88,10 @@ impl Core {
             .collect()
     }
 
-    fn new_round(&self, stored: &StoredChecks, manual: bool) -> StateCheckRound {
+    /// Starting a round advances the revision, so each round has a higher ID than the last.
+    fn new_round(&self, revision: Revision, manual: bool) -> StateCheckRound {
         StateCheckRound {
-            id: stored.next_round_id(),
+            id: revision,
             algorithm: ALGORITHM,
             started_ms: self.clock.now_ms(),
             manual,
@@ -146,7 +147,7 @@ impl Node {
                 return Ok(round.id);
             }
 
-            let round = core.new_round(&stored, true);
+            let round = core.new_round(revision, true);
             match self
                 .submit(records::start(&round, revision), deadline)
                 .await
@@ -183,7 +184,7 @@ impl Node {
 
         let Some(round) = &stored.round else {
             if self.is_check_due(core, &stored, timers) {
-                let round = core.new_round(&stored, false);
+                let round = core.new_round(revision, false);
                 self.submit(records::start(&round, revision), deadline)
                     .await?;
             }
@@ -213,7 +214,7 @@ impl Node {
             );
 
             let second = StateCheckRound {
-                id: stored.next_round_id(),
+                id: revision,
                 outvoted,
                 ..*round
             };

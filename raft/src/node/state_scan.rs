@@ -12,7 +12,9 @@ use tokio::time::{Instant, sleep};
 
 use super::{Core, Node};
 use crate::{
-    limits::{CHECK_BYTES_PER_SECOND, CHECK_DISK_FREE_BYTES, CHECK_STEP_BYTES},
+    limits::{
+        CHECK_BYTES_PER_SECOND, CHECK_DISK_FREE_BYTES, CHECK_STEP_BYTES, CHECK_UNPACED_BYTES_MAX,
+    },
     state::{State, StateError},
     state_check::{
         CheckMode,
@@ -153,15 +155,7 @@ impl Node {
 /// the state's size. Blocks.
 fn begin(state: &State, view: View, cache_bytes: usize) -> Result<(StateHasher, u64), StateError> {
     let generation = view.generation();
-    if generation.integrity().damage.is_found() {
-        generation.verify_blocks()?;
-    } else {
-        generation.verify_metadata()?;
-    }
-
-    // A cached block would hide damage to its copy in the file.
-    state.set_cache_size(0);
-    state.set_cache_size(cache_bytes);
+    let db = generation.db()?;
 
     // RocksDB's figures would differ between two runs of a simulation.
     let mut expected_bytes = 0;
@@ -170,8 +164,18 @@ fn begin(state: &State, view: View, cache_bytes: usize) -> Result<(StateHasher, 
             properties::LIVE_SST_FILES_SIZE,
             properties::CUR_SIZE_ALL_MEM_TABLES,
         ] {
-            expected_bytes += generation.db()?.property_int_value(property)?.unwrap_or(0);
+            expected_bytes += db.property_int_value(property)?.unwrap_or(0);
         }
+    }
+
+    if expected_bytes <= CHECK_UNPACED_BYTES_MAX || generation.integrity().damage.is_found() {
+        generation.verify_blocks()?;
+    } else {
+        generation.verify_metadata()?;
+
+        // Hashing reads the other blocks, unless they are cached.
+        state.set_cache_size(0);
+        state.set_cache_size(cache_bytes);
     }
 
     Ok((StateHasher::new(view)?, expected_bytes))

@@ -40,9 +40,12 @@ impl Node {
             .is_some_and(|core| core.state.checks().has_diverged(core.identity.node_id))
     }
 
+    pub(super) fn is_divergence_enforced(&self) -> bool {
+        self.has_diverged() && self.state_check_settings().mode == CheckMode::Enforce
+    }
+
     pub(super) fn is_suspect(&self) -> bool {
-        self.is_damaged()
-            || (self.has_diverged() && self.state_check_settings().mode == CheckMode::Enforce)
+        self.is_damaged() || self.is_divergence_enforced()
     }
 
     pub(super) fn is_member_suspect(&self, id: NodeId) -> bool {
@@ -68,6 +71,7 @@ impl Node {
     pub(super) fn is_blocked(&self) -> bool {
         self.shared.withdrawal.is_blocked.load(Ordering::Relaxed)
             || self.watchdog().are_requests_stalled()
+            || self.core().is_some_and(|core| core.state.is_unusable())
     }
 
     /// Returns whether this node must not serve, because it is suspect and a healthy voter can.
@@ -97,6 +101,11 @@ impl Node {
     /// Returns the other voters that can serve, most up to date first.
     fn healthy_voters(&self, core: &Core) -> Vec<NodeId> {
         let mut voters = self.transfer_candidates(core, None);
+
+        // A voter that is leaving would hand leadership straight back.
+        let stored = core.membership();
+        let staying = stored.membership().get_joint_config().last();
+        voters.retain(|id| staying.is_some_and(|staying| staying.contains(id)));
 
         voters.retain(|id| {
             self.recent_sample(core, *id)

@@ -242,6 +242,10 @@ fn import_error_status(error: ImportError) -> Status {
     match error {
         ImportError::OtherCluster => Status::failed_precondition(error.to_string()),
         ImportError::Codec(error) => codec_error_status(error),
+        // The sender verifies its own state after DATA_LOSS, but this is a fault of the receiver.
+        ImportError::Io(error) => {
+            Status::unavailable(format!("failed to store the snapshot: {error}"))
+        }
         _ => Status::data_loss(format!("failed to receive the snapshot: {error}")),
     }
 }

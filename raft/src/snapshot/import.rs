@@ -267,13 +267,15 @@ impl Staging {
             return Err(ImportError::Size("the stream was truncated"));
         }
         files::sync_dir(&self.dir)?;
-        let meta = read_meta(&self.dir, &self.cluster_id)?;
+
+        let db = rocks::open_read_only(&self.dir).map_err(StateError::from)?;
+        let meta = read_meta(&db, &self.cluster_id)?;
         if meta != self.meta {
             return Err(StateError::SnapshotMismatch.into());
         }
 
         // The stream's checksums cover only what the sender read, which may have been damaged already.
-        verify_checksums(&rocks::open_read_only(&self.dir).map_err(StateError::from)?)?;
+        verify_checksums(&db).map_err(StateError::from)?;
 
         let snapshot = SnapshotDir::from_received(self.dir.clone(), meta);
         self.released = true;

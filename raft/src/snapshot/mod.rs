@@ -23,21 +23,22 @@ use std::{
 };
 
 use fs_err as fs;
-use rocksdb::checkpoint::Checkpoint;
+use rocksdb::{DB, checkpoint::Checkpoint};
 
 pub use self::{
     export::{export, header},
     import::{ImportError, SnapshotImport},
 };
 use crate::{
-    damage::is_damage,
+    damage::{is_damage, verify_checksums},
     database_dir::{self, is_snapshot_file, is_table, parse_number},
-    files, rocks,
+    files,
     state::{
         error::StateError,
         generation::{Generation, inspect},
+        open_copy,
     },
-    types::SnapshotMeta,
+    types::{LogId, SnapshotMeta},
 };
 
 pub(crate) const SNAPSHOTS_DIR: &str = "snapshots";
@@ -167,6 +168,14 @@ impl SnapshotDir {
         Ok(missing)
     }
 
+    /// Verifies the checksum of every block. Blocks.
+    pub(crate) fn verify(&self) -> Result<(), StateError> {
+        Ok(verify_checksums(&open_copy(
+            self.path(),
+            self.meta().last_log_id,
+        )?)?)
+    }
+
     /// Marks the directory for deletion when its last handle is dropped.
     pub(crate) fn supersede(&self) {
         self.0.superseded.store(true, Ordering::Release);
@@ -197,17 +206,12 @@ pub(crate) fn build(
     // can be purged up to here.
     generation.flush()?;
     let staged = unused_path(snapshots_dir, STAGED_PREFIX);
-    Checkpoint::new(generation.db()?)?.create_checkpoint(&staged)?;
-    fail::fail_point!("snapshot::checkpointed");
-    fs::set_permissions(&staged, Permissions::from_mode(0o700))?;
-    files::sync_dir(&staged)?;
 
-    let meta = match read_meta(&staged, cluster_id) {
-        // A damaged manifest can look like that of an empty database.
-        Err(error) if is_damage(&error) || matches!(error, StateError::OtherCluster) => {
+    let meta = match checkpoint(generation, &staged, cluster_id) {
+        Err(error) if is_damage(&error) => {
             generation.integrity().damage.record(&error);
             database_dir::remove(&staged)?;
-            return Err(StateError::Damaged(error.to_string()));
+            return Err(error);
         }
         meta => meta?,
     };
@@ -217,13 +221,31 @@ pub(crate) fn build(
     Ok(SnapshotDir::new(path, meta))
 }
 
+/// Creates a durable checkpoint in `dir`, and returns its metadata.
+fn checkpoint(
+    generation: &Generation,
+    dir: &Path,
+    cluster_id: &[u8; 16],
+) -> Result<SnapshotMeta, StateError> {
+    let flushed = generation.flushed_log_id()?;
+
+    Checkpoint::new(generation.db()?)?.create_checkpoint(dir)?;
+    fail::fail_point!("snapshot::checkpointed");
+    fs::set_permissions(dir, Permissions::from_mode(0o700))?;
+    files::sync_dir(dir)?;
+
+    read_meta(&open_copy(dir, flushed)?, cluster_id)
+}
+
 /// Returns an unused path for a snapshot.
 fn final_path(snapshots_dir: &Path, meta: &SnapshotMeta) -> PathBuf {
-    let (term, index) = meta
-        .last_log_id
-        .map_or((0, 0), |id| (id.committed_leader_id().term, id.index()));
+    unused_path(snapshots_dir, &name_prefix(meta.last_log_id))
+}
 
-    unused_path(snapshots_dir, &format!("{term}-{index}-"))
+/// Returns how the name of a snapshot up to this entry starts.
+pub(crate) fn name_prefix(last: Option<LogId>) -> String {
+    let (term, index) = last.map_or((0, 0), |id| (id.committed_leader_id().term, id.index()));
+    format!("{term}-{index}-")
 }
 
 /// Durably renames a directory.
@@ -233,8 +255,8 @@ fn move_dir(from: &Path, to: &Path, snapshots_dir: &Path) -> io::Result<()> {
     files::sync_dir(snapshots_dir)
 }
 
-fn read_meta(dir: &Path, cluster_id: &[u8; 16]) -> Result<SnapshotMeta, StateError> {
-    let (applied, membership) = inspect(&rocks::open_read_only(dir)?, cluster_id)?;
+fn read_meta(db: &DB, cluster_id: &[u8; 16]) -> Result<SnapshotMeta, StateError> {
+    let (applied, membership) = inspect(db, cluster_id)?;
     Ok(SnapshotMeta {
         last_log_id: applied.log_id,
         last_membership: membership,
@@ -254,7 +276,10 @@ pub(crate) fn keep_newest(
             continue;
         }
 
-        match read_meta(&path, cluster_id) {
+        match open_copy(&path, None).and_then(|db| read_meta(&db, cluster_id)) {
+            Ok(meta) if !name.starts_with(&name_prefix(meta.last_log_id)) => {
+                database_dir::warn_about(snapshots_dir, &[name]);
+            }
             Ok(meta) => {
                 let found = SnapshotDir::new(path, meta);
                 match &newest {

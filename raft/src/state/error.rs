@@ -1,6 +1,6 @@
 //! Errors of the state and its views.
 
-use std::io;
+use std::{io, path::PathBuf};
 
 use thiserror::Error;
 
@@ -40,9 +40,9 @@ pub enum StateError {
     /// A snapshot's content does not match its metadata.
     #[error("the snapshot's content does not match its metadata")]
     SnapshotMismatch,
-    /// A copy of the state's files does not open.
-    #[error("the state is damaged: {0}")]
-    Damaged(String),
+    /// The manifest in this directory lacks flushed files. The text starts like RocksDB's for damage.
+    #[error("Corruption: the manifest in {} ends early", .0.display())]
+    ShortManifest(PathBuf),
     /// A staged backup differs from the one that was verified.
     #[error("failed to restore the staged backup: {0}")]
     Staged(String),

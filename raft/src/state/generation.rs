@@ -56,7 +56,7 @@ impl Generation {
         closer: Closer,
     ) -> Result<Self, StateError> {
         files::create_private_dir(&dir)?;
-        database_dir::warn_about_other_files(&dir)?;
+        database_dir::check_other_files(&dir)?;
 
         let mut options = rocks::state_options(cache)?;
         let integrity = Integrity::attach(&dir, &mut options)?;

@@ -12,10 +12,11 @@ use std::{
 
 use rocksdb::{DB, Options};
 
-use super::{Generation, StateError};
+use super::{Generation, StateError, read_applied};
 use crate::{
     damage::{self, Damage, is_damage},
     rocks,
+    types::LogId,
 };
 
 /// What is known about damage to one generation.
@@ -102,7 +103,7 @@ impl Generation {
     /// Runs `check`, and records damage if a second run confirms it.
     fn verify(&self, check: fn(&DB) -> Result<(), StateError>) -> Result<(), StateError> {
         let mut result = self.check_reopened(check);
-        if result.as_ref().is_err_and(is_damage) {
+        if result.as_ref().is_err_and(is_damage) && !self.integrity().damage.is_found() {
             result = self.check_reopened(check);
         }
 
@@ -119,9 +120,28 @@ impl Generation {
         let db = self.db()?;
 
         db.disable_file_deletions()?;
-        let result = rocks::open_read_only(db.path()).map(|reopened| check(&reopened));
+        let result = self
+            .flushed_log_id()
+            .and_then(|flushed| check(&open_copy(db.path(), flushed)?));
         db.enable_file_deletions()?;
 
-        result?
+        result
     }
+
+    /// Returns the last entry that the table files include. Blocks.
+    pub fn flushed_log_id(&self) -> Result<Option<LogId>, StateError> {
+        let db = self.db()?;
+        Ok(read_applied(|key| db.get_opt(key, &rocks::read_flushed()))?.log_id)
+    }
+}
+
+/// Opens a state's files read-only, and checks that they reach the entry `flushed`. RocksDB takes
+/// some damage to a manifest for its end, and then opens an older state.
+pub(crate) fn open_copy(dir: &Path, flushed: Option<LogId>) -> Result<DB, StateError> {
+    let db = rocks::open_read_only(dir)?;
+
+    if read_applied(|key| db.get(key))?.log_id < flushed {
+        return Err(StateError::ShortManifest(dir.to_owned()));
+    }
+    Ok(db)
 }

@@ -12,6 +12,7 @@ use tenure_platform::{blocking::spawn_blocking, limit, reached};
 
 use super::{Inner, State, StateError, apply, install};
 use crate::{
+    damage::is_damage,
     limits::{APPLY_BYTES_MAX, APPLY_ENTRIES_MAX},
     snapshot::{self, SnapshotDir},
     types::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig},
@@ -111,9 +112,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotDir>> {
         match self.build().await {
             // An error would stop Raft. It ignores a snapshot that covers nothing, and keeps its log.
-            Err(StateError::Damaged(error)) => {
-                tracing::error!(
-                    error,
+            Err(error) if is_damage(&error) => {
+                tracing::error!(%error,
                     "failed to build a Raft snapshot; the log keeps growing"
                 );
                 Ok(with_meta(SnapshotDir::empty()))

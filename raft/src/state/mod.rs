@@ -52,6 +52,7 @@ pub use self::{
 };
 pub(crate) use self::{
     generation::{AppliedRecord, Generation, read_applied},
+    integrity::open_copy,
     rows_read::RowsRead,
     stored::StoredStates,
 };

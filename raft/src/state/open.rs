@@ -104,10 +104,6 @@ fn generation_number(name: &str) -> Option<u64> {
     database_dir::parse_number(name.strip_prefix(GENERATION_PREFIX)?)
 }
 
-fn is_generation_name(name: &str) -> bool {
-    generation_number(name).is_some()
-}
-
 /// Releases up to 0.6.0 wrote the tables of a restore to `restore`.
 fn is_incoming_name(name: &str) -> bool {
     name == "restore" || database_dir::parse_number(name).is_some()
@@ -117,7 +113,7 @@ fn has_generation(state_dir: &Path) -> std::io::Result<bool> {
     Ok(state_dir.is_dir()
         && files::names_in(state_dir)?
             .iter()
-            .any(|name| is_generation_name(name)))
+            .any(|name| generation_number(name).is_some()))
 }
 
 pub(super) fn current_generation(state_dir: &Path) -> Result<u64, StateError> {
@@ -155,13 +151,17 @@ pub(super) fn stored_generation(state_dir: &Path) -> Result<Option<u64>, StateEr
 
 /// Removes the old or new generation that a crash during an install left behind.
 fn remove_other_generations(state_dir: &Path, current: u64) -> Result<(), StateError> {
-    let current = generation_name(current);
-    let own_files = [CURRENT_FILE, "CURRENT.new", &current];
+    let current_name = generation_name(current);
+    let leftovers = database_dir::list_and_warn(
+        state_dir,
+        |name| {
+            generation_number(name).is_some_and(|number| number < current || number - current == 1)
+        },
+        &[CURRENT_FILE, "CURRENT.new", &current_name],
+    )?;
 
-    for name in database_dir::list_and_warn(state_dir, is_generation_name, &own_files)? {
-        if name != current {
-            database_dir::remove(&state_dir.join(name))?;
-        }
+    for name in leftovers {
+        database_dir::remove(&state_dir.join(name))?;
     }
 
     files::sync_dir(state_dir)?;

@@ -73,7 +73,11 @@ fn read_snapshot(snapshots_dir: &Path, cluster_id: &[u8; 16]) -> Result<StoredSt
         .filter(|name| {
             snapshot::is_complete_name(name) && database_dir::is_own(&snapshots_dir.join(name))
         })
-        .filter_map(|name| StoredState::read(&snapshots_dir.join(name), cluster_id).ok())
+        .filter_map(|name| {
+            let stored = StoredState::read(&snapshots_dir.join(&name), cluster_id).ok()?;
+            name.starts_with(&snapshot::name_prefix(stored.applied.log_id))
+                .then_some(stored)
+        })
         .max_by_key(|stored| stored.applied.log_id);
 
     Ok(newest.unwrap_or_default())

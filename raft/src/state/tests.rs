@@ -479,7 +479,8 @@ async fn open_removes_crash_leftovers() {
 
     let leftovers = [
         "state/gen-2",
-        "state/gen-9",
+        "incoming/restore",
+        "snapshots/new-7.tmp",
         "incoming/4",
         "snapshots/new-5",
         "snapshots/1-2-6",

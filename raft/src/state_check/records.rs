@@ -30,15 +30,6 @@ pub(crate) struct StoredChecks {
     pub last: Option<StateCheckResult>,
 }
 
-impl StoredChecks {
-    pub fn next_round_id(&self) -> u64 {
-        let running = self.round.as_ref().map(|round| round.id);
-        let last = self.last.as_ref().map(|last| last.id);
-
-        running.max(last).unwrap_or(0) + 1
-    }
-}
-
 /// Follows the records as entries are applied.
 #[derive(Default)]
 pub(crate) struct CheckRecords {

@@ -121,17 +121,25 @@ pub(crate) fn conclude(
     let digests = Digests::new(scans, check.log_index);
     let majority = digests.majority(membership);
 
+    let is_complete = check.members.iter().all(|member| {
+        digests.0.contains_key(&member.node_id) || member.outcome() == CheckOutcome::Damaged
+    });
+
     for member in &mut check.members {
-        let mut earlier = previous.iter().flat_map(|previous| &previous.members);
-        member.diverged =
-            earlier.any(|earlier| earlier.node_id == member.node_id && earlier.diverged);
+        let earlier = previous
+            .iter()
+            .flat_map(|previous| &previous.members)
+            .find(|earlier| earlier.node_id == member.node_id);
+
+        // An earlier finding stands until a digest refutes it.
+        member.diverged = earlier.is_some_and(|earlier| earlier.diverged);
+        if earlier.is_some_and(|earlier| earlier.outcome() == CheckOutcome::Damaged) {
+            member.set_outcome(CheckOutcome::Damaged);
+        }
 
         digests.evaluate(member, majority, round.outvoted.contains(&member.node_id));
     }
 
-    let is_complete = check.members.iter().all(|member| {
-        digests.0.contains_key(&member.node_id) || member.outcome() == CheckOutcome::Damaged
-    });
     let earlier_complete_ms = previous.and_then(|previous| previous.last_complete_ms);
 
     StateCheckResult {

@@ -107,6 +107,11 @@ impl Storage {
             && let Some(stored) = machine.get_current_snapshot().await?
         {
             tracing::info!("completing an interrupted install of a Raft snapshot");
+
+            let snapshot = stored.snapshot.clone();
+            spawn_blocking(move || snapshot.verify())
+                .await
+                .map_err(io::Error::other)??;
             machine
                 .install_snapshot(&stored.meta, stored.snapshot)
                 .await?;

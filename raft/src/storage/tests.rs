@@ -119,12 +119,7 @@ impl Directory {
                 .await
                 .unwrap();
             if state.applied().index == 2 {
-                machine
-                    .get_snapshot_builder()
-                    .await
-                    .build_snapshot()
-                    .await
-                    .unwrap();
+                machine.get_snapshot_builder().await.build().await.unwrap();
             }
         }
         state.flush().unwrap();

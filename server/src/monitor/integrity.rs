@@ -11,11 +11,7 @@ use tenure_raft::{
 };
 use tokio::time::Instant;
 
-use crate::{
-    problems::Problems,
-    state::read_errors,
-    telemetry::{OptionalGauge, gauge_value},
-};
+use crate::{problems::Problems, state::read_errors, telemetry::OptionalGauge};
 
 /// Problem kind: this node's state is damaged, or a read of it has failed.
 const STORAGE_READ_ERROR: &str = "storage_read_error";
@@ -101,8 +97,7 @@ impl IntegrityCheck {
         }
 
         let complete_ms = last.and_then(|last| last.last_complete_ms);
-        self.last_complete
-            .set(complete_ms.map(|ms| gauge_value(ms / 1_000)));
+        self.last_complete.set(complete_ms.map(|ms| ms / 1_000));
     }
 
     fn describe_delay(&mut self, node: &Node, last: Option<&StateCheckResult>) -> Option<String> {

@@ -48,7 +48,7 @@ impl Call for v1::StartStateCheckRequest {
 }
 
 impl Call for v1::GetStateCheckRequest {
-    // The active node collects the results, and a suspect standby should not authorize the call.
+    // The active node collects the results.
     const ACCESS: Access = Access::Write;
     type Action = Administer;
 

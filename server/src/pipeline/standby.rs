@@ -11,16 +11,20 @@ use super::{
 };
 use crate::{error::Error, state::ActiveNodeWait};
 
-/// The services that a withdrawn node still serves, because its repair needs them.
-const REPAIR_SERVICES: [&str; 2] = ["/tenure.v1.ClusterService/", "/tenure.v1.SealService/"];
+/// Returns whether a withdrawn node accepts a call, because its repair may need it.
+fn is_for_repair(kind: CallKind) -> bool {
+    kind.method.starts_with("/tenure.v1.ClusterService/")
+}
 
 impl Pipeline {
-    /// Fails if this node's state must not be used for this kind of call.
+    /// Returns whether this node forwards a call because it is withdrawn.
+    pub(super) fn forwards_while_withdrawn(&self, kind: CallKind) -> bool {
+        is_for_repair(kind) && kind.access != Access::Local && self.state.node.is_withdrawn()
+    }
+
+    /// Fails if this node is withdrawn. Its state then authorizes only reading its own metrics.
     pub(super) fn check_not_withdrawn(&self, kind: CallKind) -> Result<(), Error> {
-        if self.state.node.is_withdrawn()
-            && !REPAIR_SERVICES
-                .iter()
-                .any(|service| kind.method.starts_with(service))
+        if self.state.node.is_withdrawn() && !(is_for_repair(kind) && kind.access == Access::Local)
         {
             return Err(Error::withdrawn());
         }

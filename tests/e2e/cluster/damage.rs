@@ -286,12 +286,34 @@ fn a_damaged_standby_withdraws_across_restarts_and_keeps_voting() {
         wait_for_problem(cluster.node(damaged)?, "storage_read_error", "stopped serving").await?;
         wait_for_metric(cluster.node(active)?, "tenure_raft_failure_tolerance", Some(0)).await?;
 
-        // These writes need its vote, and make it compact the damaged files.
+        // These writes need its vote.
         cluster.node_mut(other)?.kill();
+        write_secrets(&cluster, active, "later").await?;
+
+        // Only its log has them now, and no node would accept its snapshot.
+        cluster.node_mut(active)?.kill();
+        cluster.restart(other).await?;
+        cluster.unseal(other).await?;
+        cluster.root_at(other)?.read(&format!("later/{}", SECRETS - 1), b"").await?;
+        ensure_withdrawn(&cluster, damaged).await
+    });
+}
+
+#[test]
+#[ignore = "system: elections"]
+fn a_node_keeps_voting_after_a_compaction_finds_damage() {
+    run(async |scenario| {
+        let mut cluster = filled_cluster(scenario, 3).await?;
+        let active = cluster.wait_active().await?;
+        let [damaged, other] = other_nodes_of(active);
+        damage_secrets(&mut cluster, damaged)?;
+        cluster.node_mut(other)?.kill();
+
         for mount in ["second", "third", "fourth"] {
             write_secrets(&cluster, active, mount).await?;
         }
-        cluster.node(damaged)?.wait_for_log("Compaction error").await?;
+
+        ensure_withdrawn(&cluster, damaged).await?;
         write_secrets(&cluster, active, "fifth").await
     });
 }

@@ -49,7 +49,12 @@ pub(super) async fn ensure_withdrawn(cluster: &ServerCluster, index: usize) -> T
     wait_for_metric(node, "tenure_state_withdrawn", Some(1)).await?;
     node.wait_health("tenure.ready", Health::NotServing).await?;
 
-    for (path, status) in [("auth/token/lookup-self", 503), ("sys/storage/raft/snapshot", 503)] {
+    for (path, status) in [
+        ("auth/token/lookup-self", 503),
+        ("sys/storage/raft/snapshot", 503),
+        ("sys/storage/raft/configuration", 200),
+        ("sys/metrics", 200),
+    ] {
         let mut http = Http::connect(cluster, index, cluster.root().expose()).await?;
         http.read(path).await?.must_be(status)?;
     }
@@ -99,7 +104,10 @@ async fn cluster_with_bug(
     Ok(cluster)
 }
 
-async fn wait_for_check(cluster: &ServerCluster, is_wanted: fn(&StateCheck) -> bool) -> TestResult {
+async fn wait_for_check(
+    cluster: &ServerCluster,
+    is_wanted: impl Fn(&StateCheck) -> bool,
+) -> TestResult {
     Ok(wait_until("an automatic check passes", WAIT_TIMEOUT * 2, async || {
         let last = cluster.members().await?.last_state_check.ok_or("none has run")?;
         ensure!(last.verdict == "passed" && is_wanted(&last), "{last:?}");
@@ -155,7 +163,8 @@ fn checks_repeat_and_become_overdue_without_a_member() {
         options.storage = "state_check_interval = \"1s\"\n".to_owned();
         let mut cluster = start(scenario, options).await?;
         let active = cluster.wait_active().await?;
-        wait_for_check(&cluster, |check| check.id >= 3).await?;
+        let requested = cluster.client()?.start_state_check().await?;
+        wait_for_check(&cluster, |check| check.id > requested).await?;
 
         let standby = cluster.standby().await?;
         cluster.node_mut(standby)?.kill();

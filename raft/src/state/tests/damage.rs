@@ -21,7 +21,7 @@ async fn filled(dir: &Path) -> (State, StateMachine) {
     (state, machine)
 }
 
-fn flip(dir: &Path, is_wanted: fn(&str) -> bool, offset: fn(usize) -> usize) {
+fn flip(dir: &Path, is_wanted: fn(&str) -> bool, offset: impl Fn(usize) -> usize) {
     let dir = dir.join("state/gen-1");
     let name = files::names_in(&dir)
         .unwrap()
@@ -137,6 +137,28 @@ async fn damage_to_the_metadata_of_an_open_database_is_found() {
 
         assert!(state.is_damaged());
     }
+}
+
+/// A wrong length makes the last record look like an incomplete write.
+#[tokio::test]
+async fn a_manifest_that_seems_to_end_early_is_damaged() {
+    let dir = TempDir::new().unwrap();
+    let (state, mut machine) = filled(dir.path()).await;
+    let generation = Arc::clone(state.view().unwrap().generation());
+    apply(&mut machine, vec![one_put(2)]).await.unwrap();
+    generation.verify_blocks().unwrap();
+
+    let database = generation.db().unwrap().path();
+    let manifest = database.join(fs::read_to_string(database.join("CURRENT")).unwrap().trim());
+    let last_record = fs::metadata(manifest).unwrap().len() as usize;
+    state.flush().unwrap();
+    flip(dir.path(), is_manifest, |_| last_record + 5);
+
+    assert!(matches!(
+        generation.verify_blocks(),
+        Err(StateError::ShortManifest(_))
+    ));
+    assert!(state.is_damaged());
 }
 
 #[tokio::test]

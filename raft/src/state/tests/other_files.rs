@@ -15,12 +15,13 @@ async fn starts_and_installs_keep_other_files() {
         "snapshots/hourly/1.snap",
         "snapshots/new-year/1.snap",
         "snapshots/2026-12-31/1.snap",
-        "snapshots/2026-12-31/20261231.log",
+        "snapshots/2026-12-30/20261230.log",
         "snapshots/1-2-3",
         "snapshots/2027-01-02/CURRENT",
         "incoming/notes.txt",
         "incoming/2027/1.snap",
         "incoming/restore/1.snap",
+        "state/gen-20261231/CURRENT",
         "state/gen-01/CURRENT",
         "state/gen-1.bak/CURRENT",
         "state/gen-1/notes.txt",
@@ -54,6 +55,35 @@ async fn starts_and_installs_keep_other_files() {
         assert!(dir.path().join(name).is_file(), "{name}");
     }
     assert!(!database_dir::has_database_files(&dir.path().join("state/gen-1")).unwrap());
+}
+
+#[tokio::test]
+async fn a_copy_of_the_state_is_not_taken_for_a_snapshot() {
+    let dir = TempDir::new().unwrap();
+    apply(&mut open(dir.path()).1, vec![one_put(1)])
+        .await
+        .unwrap();
+    let copy = dir.path().join("snapshots/2026-12-31");
+    copy_tree(&dir.path().join("state/gen-1"), &copy);
+
+    let (state, ..) = open(dir.path());
+
+    assert_eq!(state.snapshot_log_id(), None);
+    assert!(copy.join("CURRENT").exists());
+}
+
+#[test]
+fn a_file_that_rocksdb_would_delete_stops_the_start() {
+    for name in ["log/1.log", "log/20261231.log"] {
+        let dir = TempDir::new().unwrap();
+        LogStore::open(dir.path()).unwrap().close();
+        create(&dir.path().join(name));
+
+        let error = LogStore::open(dir.path()).err().unwrap();
+
+        assert!(error.to_string().contains(name), "{error}");
+        assert!(dir.path().join(name).exists());
+    }
 }
 
 #[test]

@@ -115,3 +115,17 @@ fn an_incomplete_check_keeps_the_time_of_the_last_complete_one() {
     assert_eq!(round(3, "aa?", &[], Some(&first)).last_complete_ms, Some(1));
     assert_eq!(round(3, "aaa", &[], Some(&first)).last_complete_ms, Some(2));
 }
+
+#[test]
+fn a_member_stays_damaged_until_it_reports_a_digest() {
+    let first = round(3, "aa!", &[], None);
+
+    assert_eq!(
+        round(3, "aa?", &[], Some(&first)).members[2].outcome(),
+        Damaged
+    );
+    assert_eq!(
+        round(3, "aaa", &[], Some(&first)).members[2].outcome(),
+        Agrees
+    );
+}

@@ -10,11 +10,16 @@ use super::{
     route::{Route, read, write},
     time,
 };
+use crate::error::Error;
 
 const PATH: &str = "/v1/sys/storage/raft/verify";
 
 impl HttpCall for v1::StartStateCheckRequest {
     const ROUTES: &'static [Route] = &[write(PATH)];
+
+    fn from_http(_input: &mut Input) -> Result<Self, Error> {
+        Ok(Self {})
+    }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         Reply::data(json!({ "id": response.id }))
@@ -23,6 +28,10 @@ impl HttpCall for v1::StartStateCheckRequest {
 
 impl HttpCall for v1::GetStateCheckRequest {
     const ROUTES: &'static [Route] = &[read(PATH)];
+
+    fn from_http(_input: &mut Input) -> Result<Self, Error> {
+        Ok(Self {})
+    }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         Reply::data(json!({
