@@ -124,6 +124,10 @@ class RollingUpgrade:
             check(RAISE_COMMAND not in node.cli("status").stdout, f"{node.name}: still pending")
         if self.release.gated_request:
             standby.call(*self.release.gated_request)
+
+        # Both releases have applied entries to these states.
+        compared = standby.cli("operator", "raft", "verify")
+        check(compared.returncode == 0, f"the state check did not pass: {compared.stdout}{compared.stderr}")
         self.verify("cluster version raised")
 
     def check_old_binary_is_rejected(self) -> None:

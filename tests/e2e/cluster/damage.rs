@@ -179,7 +179,8 @@ async fn follow_runbook(
     guides::run_commands(cluster, scenario, before, &variables).await?;
 
     let node = cluster.node_mut(damaged)?;
-    let aside = node.dir.join(format!("aside-{}", node.process()?.pid()));
+    let pid = node.process()?.pid();
+    let aside = node.dir.join(format!("aside-{pid}"));
     node.kill();
     fs::rename(&node.data, aside)?;
 
