@@ -91,6 +91,9 @@ pub(crate) fn remove(dir: &Path) -> io::Result<()> {
 
     let (own, others): (Vec<_>, Vec<_>) =
         names.into_iter().partition(|name| is_database_file(name));
+
+    // Without this file, the next start recognizes an interrupted removal.
+    files::remove_file_if_exists(&dir.join("CURRENT"))?;
     for name in own {
         files::remove_file_if_exists(&dir.join(name))?;
     }
@@ -106,8 +109,7 @@ pub(crate) fn remove(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Warns that these entries of `dir` are not Tenure's.
-pub(crate) fn warn_about(dir: &Path, names: &[String]) {
+fn warn_about(dir: &Path, names: &[String]) {
     const NAMES_MAX: usize = 10;
 
     if !names.is_empty() {

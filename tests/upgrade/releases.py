@@ -41,7 +41,7 @@ RELEASES = [
         version="0.6.0",
         commit="afe92f1f",
         cluster_version=8,
-        gated_request=None,
+        gated_request=("POST", "sys/storage/raft/verify", {}),
     ),
     Release(
         version="0.5.0",

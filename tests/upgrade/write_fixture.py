@@ -205,6 +205,9 @@ def write_static(node: Node, binary: Path, target: Path) -> None:
         node.call("PUT", "sys/recovery-unseal/update", {"nonce": nonce, "key": keys["recovery_keys"][0]})
         recorder.read("sys/recovery-unseal")
     version = int.from_bytes(unpack_snapshot(node.snapshot())[8:12], "big")
+    if version >= 9:
+        node.call("POST", "sys/storage/raft/verify")
+        wait_for("a state check", lambda: node.call("GET", "sys/storage/raft/verify")["data"]["last"])
     if version >= 8:
         restore_own_snapshot(node)
         node.call("POST", "sys/expiration/resume")

@@ -263,7 +263,8 @@ fn read_meta(db: &DB, cluster_id: &[u8; 16]) -> Result<SnapshotMeta, StateError>
     })
 }
 
-/// At startup, keeps the newest complete snapshot for lagging peers and removes the rest.
+/// At startup, keeps the newest complete snapshot for lagging peers and removes the older and the
+/// incomplete ones.
 pub(crate) fn keep_newest(
     snapshots_dir: &Path,
     cluster_id: &[u8; 16],
@@ -271,14 +272,14 @@ pub(crate) fn keep_newest(
     let mut newest: Option<SnapshotDir> = None;
     for name in database_dir::list_and_warn(snapshots_dir, is_generated_name, &[])? {
         let path = snapshots_dir.join(&name);
-        if is_staged_name(&name) {
+        if is_staged_name(&name) || !fs::exists(path.join("CURRENT"))? {
             database_dir::remove(&path)?;
             continue;
         }
 
         match open_copy(&path, None).and_then(|db| read_meta(&db, cluster_id)) {
             Ok(meta) if !name.starts_with(&name_prefix(meta.last_log_id)) => {
-                database_dir::warn_about(snapshots_dir, &[name]);
+                warn_unusable(&path, &StateError::SnapshotMismatch);
             }
             Ok(meta) => {
                 let found = SnapshotDir::new(path, meta);
@@ -293,14 +294,20 @@ pub(crate) fn keep_newest(
                     }
                 }
             }
-            Err(error) => {
-                tracing::warn!(%error, dir = %path.display(), "removing an unusable snapshot directory");
-                database_dir::remove(&path)?;
-            }
+            Err(error) => warn_unusable(&path, &error),
         }
     }
 
     Ok(newest)
+}
+
+fn warn_unusable(dir: &Path, error: &StateError) {
+    tracing::warn!(
+        %error,
+        "ignoring {}, which is a damaged Raft snapshot or was not created by this node; move or \
+         delete it",
+        dir.display()
+    );
 }
 
 /// Returns the sorted names of a snapshot's files, excluding others such as the lock file and the

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use tenure_core::state::View;
+use tenure_proto::{Rpc, v1};
 use tonic::Status;
 
 use super::{
@@ -11,9 +12,10 @@ use super::{
 };
 use crate::{error::Error, state::ActiveNodeWait};
 
-/// Returns whether a withdrawn node accepts a call, because its repair may need it.
+/// Returns whether a withdrawn node accepts a call, because its repair may need it. It must also
+/// be sealable, or it would serve again once the other nodes are sealed.
 fn is_for_repair(kind: CallKind) -> bool {
-    kind.method.starts_with("/tenure.v1.ClusterService/")
+    kind.method.starts_with("/tenure.v1.ClusterService/") || kind.method == v1::SealRequest::METHOD
 }
 
 impl Pipeline {
@@ -22,7 +24,7 @@ impl Pipeline {
         is_for_repair(kind) && kind.access != Access::Local && self.state.node.is_withdrawn()
     }
 
-    /// Fails if this node is withdrawn. Its state then authorizes only reading its own metrics.
+    /// Fails if this node is withdrawn. Its state then authorizes only sealing it and reading its metrics.
     pub(super) fn check_not_withdrawn(&self, kind: CallKind) -> Result<(), Error> {
         if self.state.node.is_withdrawn() && !(is_for_repair(kind) && kind.access == Access::Local)
         {

@@ -129,7 +129,7 @@ async fn count_unreadable(cluster: &ServerCluster, index: usize) -> TestResult<u
     let mut unreadable = 0;
 
     for number in 0..SECRETS {
-        let value = http.read(&format!("kv/{number}")).await?.text("/data/value");
+        let value = http.request("GET", &format!("kv/{number}"), "").await?.text("/data/value");
         unreadable += usize::from(value.ok() != Some("x".repeat(SECRET_BYTES)));
     }
 

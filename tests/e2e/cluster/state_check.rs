@@ -56,7 +56,7 @@ pub(super) async fn ensure_withdrawn(cluster: &ServerCluster, index: usize) -> T
         ("sys/metrics", 200),
     ] {
         let mut http = Http::connect(cluster, index, cluster.root().expose()).await?;
-        http.read(path).await?.must_be(status)?;
+        http.request("GET", path, "").await?.must_be(status)?;
     }
 
     Ok(())
@@ -222,6 +222,9 @@ fn an_outvoted_leader_withdraws_only_while_a_healthy_voter_can_serve() {
         expect_verdict(&cluster, 0, 2, "diverged").await?;
         cluster.wait_active_except(&[0]).await?;
         ensure_withdrawn(&cluster, 0).await?;
+
+        // Otherwise it would serve again once an operator has sealed the others.
+        cluster.root_at(0)?.seal().await?;
 
         restart_suspect(&mut cluster, 0).await?;
         wait_for_problem(cluster.node(0)?, "state_diverged", "stopped serving").await?;

@@ -8,6 +8,7 @@ mod interfaces;
 mod namespaces;
 mod newer_snapshot;
 mod released_sdk;
+mod state_check;
 mod stored_data;
 mod tables;
 mod watch;

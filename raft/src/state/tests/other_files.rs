@@ -16,6 +16,7 @@ async fn starts_and_installs_keep_other_files() {
         "snapshots/new-year/1.snap",
         "snapshots/2026-12-31/1.snap",
         "snapshots/2026-12-30/20261230.log",
+        "snapshots/2026-12-29/CURRENT",
         "snapshots/1-2-3",
         "snapshots/2027-01-02/CURRENT",
         "incoming/notes.txt",
