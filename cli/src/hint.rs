@@ -48,6 +48,8 @@ pub(crate) fn for_error(error: &Error) -> Option<&'static str> {
                 .map(|(_, hint)| *hint)
                 .or_else(|| missing_tls(error))
         }
+        // A withdrawn node gives this reason in a healthy cluster, with its own advice.
+        _ if error.message().ends_with("use another node") => None,
         _ if error.reason() == Some("NO_ACTIVE_NODE") => Some(
             "The cluster has no active node. Unless an election is in progress, it has lost \
              quorum or too many nodes are sealed. Run `tenure status` on each node, then start \

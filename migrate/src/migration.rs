@@ -392,7 +392,8 @@ impl Migration {
         }
     }
 
-    fn progress(&self, line: &str) {
+    /// Prints a line of progress.
+    pub fn progress(&self, line: &str) {
         match self.namespace.as_str() {
             "" => (self.options.progress)(line),
             namespace => (self.options.progress)(&format!("[{namespace}] {line}")),

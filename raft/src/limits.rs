@@ -119,6 +119,8 @@ pub const APPEND_STALL_MS: u64 = 2_500;
 pub const SNAPSHOT_INSTALL_MS: u64 = 120_000;
 /// Extends that timeout for each chunk, so that a disk that reads 10 MiB/s can verify the snapshot.
 pub const SNAPSHOT_VERIFY_CHUNK_MS: u64 = 50;
+/// The delay before a snapshot is sent again to a node that found it damaged.
+pub const SNAPSHOT_REJECTED_PAUSE_MS: u64 = 5_000;
 /// Maximum entries applied in one write to the state.
 pub const APPLY_ENTRIES_MAX: usize = 256;
 /// A write to the state takes no more entries once it reaches this size.
@@ -174,8 +176,10 @@ pub const CHECK_UNPACED_BYTES_MAX: u64 = 64 << 20;
 pub const CHECK_BYTES_PER_SECOND: u64 = 16 << 20;
 /// A scan stops when the disk has less free space, because it retains overwritten rows.
 pub const CHECK_DISK_FREE_BYTES: u64 = 256 << 20;
-/// A check stops waiting for a member that responds, but makes no progress for this long.
+/// A check stops waiting for a member whose scan makes no progress for this long.
 pub const CHECK_STALL_MS: u64 = 120_000;
+/// The same for a member that has not reached the check's log entry.
+pub const CHECK_APPLY_STALL_MS: u64 = 15_000;
 /// A check stops waiting for a member whose status has been unknown for this long.
 pub const CHECK_SILENCE_MS: u64 = 5_000;
 /// An automatic check starts only after the active node and the members were the same for this long.

@@ -8,25 +8,25 @@
 //! cluster can [fence] them later.
 
 mod removal_check;
+mod replay;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    pin::pin,
     sync::Arc,
 };
 
 use fs_err::File;
-use futures_util::StreamExt;
 use openraft::{
-    EntryPayload, RaftLogReader,
+    EntryPayload,
     storage::{RaftLogStorage, RaftLogStorageExt},
 };
 use prost::Message;
 use tenure_proto::internal as wire;
 
+use self::replay::{is_suspect, replay};
 use crate::{
     batch,
     clock::{SystemClock, WallClock},
@@ -39,7 +39,7 @@ use crate::{
     state::{AppliedInfo, NoObserver},
     storage::{self, Inspection, OpenError},
     txn::Op,
-    types::{Command, Entry, LogId, Member, Membership, NodeId, Role, StoredMembership, Vote},
+    types::{Command, Entry, LogId, Member, Membership, NodeId, Role, Vote},
 };
 
 /// An error from quorum recovery.
@@ -114,6 +114,7 @@ pub struct SurvivingNode {
     is_non_voter: bool,
     is_fenced: bool,
     is_removed: bool,
+    is_suspect: bool,
     /// The first revision after the recovery.
     first_revision: u64,
     complete_until_ms: Option<u64>,
@@ -156,6 +157,7 @@ impl SurvivingNode {
 
         Ok(Self {
             data_dir: data_dir.to_owned(),
+            is_suspect: is_suspect(&found, identity.node_id),
             identity,
             _lock: lock,
             vote: found.vote,
@@ -212,6 +214,11 @@ impl SurvivingNode {
     /// Returns whether the node knows that its cluster removed it, or had begun to.
     pub fn is_removed(&self) -> bool {
         self.is_removed
+    }
+
+    /// Returns whether the node knows that its state is damaged or has diverged.
+    pub fn is_suspect(&self) -> bool {
+        self.is_suspect
     }
 
     /// Returns the ID that the recovery will have. There is none below cluster version 7.
@@ -397,41 +404,6 @@ fn is_non_voter(membership: &Membership, id: NodeId, was_non_voter: bool) -> boo
         .all(|voters| voters.contains(&id));
 
     has_role || (was_non_voter && !votes)
-}
-
-/// Advances the revision, time, version, last recovery and membership over the unapplied entries.
-async fn replay(found: &mut Inspection, last: LogId) -> io::Result<()> {
-    let applied = &mut found.applied;
-    // An empty state has index 0 too, and needs the membership at that index.
-    let first = if found.membership.log_id().is_some() {
-        applied.index + 1
-    } else {
-        0
-    };
-    let mut entries = pin!(found.log.entries_stream(first..=last.index()).await);
-
-    while let Some(entry) = entries.next().await {
-        let Entry { log_id, payload } = entry?;
-        match payload {
-            EntryPayload::Blank => {}
-            EntryPayload::Membership(membership) => {
-                found.membership = StoredMembership::new(Some(log_id), membership);
-            }
-            EntryPayload::Normal(command) => {
-                let command: wire::Command = codec::decode("command", command.0)?;
-                let revision = command.first_revision + command.transactions.len() as u64;
-                applied.revision = applied.revision.max(revision);
-                applied.time_ms = applied.time_ms.max(command.time_ms);
-                applied.time_ahead_ms = command.time_ahead_ms;
-                found.cluster_version = found.cluster_version.max(command.format);
-                found.last_recovery = found
-                    .last_recovery
-                    .max(removal_check::last_recovery_in(&command));
-            }
-        }
-    }
-
-    Ok(())
 }
 
 #[cfg(test)]

@@ -85,7 +85,9 @@ async fn create(parent: &Migration, child: &Migration, name: &str) -> Result<Out
     if child.is_missing {
         parent.remember(&path, "", "", None)?;
         if !parent.options.dry_run {
-            parent.target.write(&path, &json!({})).await?;
+            for warning in parent.target.write(&path, &json!({})).await?.warnings {
+                parent.progress(&format!("WARNING! {warning}"));
+            }
         }
     }
 

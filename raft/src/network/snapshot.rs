@@ -22,7 +22,7 @@ use openraft::{
 use tenure_proto::internal::{self, SnapshotChunk, snapshot_chunk::Part};
 use tokio::{
     sync::watch,
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout},
 };
 use tonic::{Code, Response, Status};
 
@@ -31,7 +31,9 @@ use super::{
     wire,
 };
 use crate::{
-    limits::{SNAPSHOT_IDLE_MS, SNAPSHOT_INSTALL_MS, SNAPSHOT_VERIFY_CHUNK_MS},
+    limits::{
+        SNAPSHOT_IDLE_MS, SNAPSHOT_INSTALL_MS, SNAPSHOT_REJECTED_PAUSE_MS, SNAPSHOT_VERIFY_CHUNK_MS,
+    },
     peers::TrafficClass,
     snapshot::{SnapshotDir, export, header},
     types::{TypeConfig, Vote},
@@ -55,11 +57,11 @@ pub(super) async fn send(
     };
 
     let mut client = network.client(TrafficClass::Snapshot)?;
+    pin_mut!(cancel);
     let outcome = {
         // Without the box and explicit lifetime, the compiler cannot prove that this is `Send`.
         let mut call: BoxFuture<'static, Result<Response<internal::SnapshotResponse>, Status>> =
             Box::pin(async move { client.install_snapshot(chunks).await });
-        pin_mut!(cancel);
         tokio::select! {
             closed = &mut cancel => Err(SendFailure::Closed(closed)),
             response = &mut call => response.map_err(|status| SendFailure::Failed(Box::new(status))),
@@ -76,6 +78,15 @@ pub(super) async fn send(
         network.log_failure(&format!("failed to read this node's snapshot: {error}"));
         network.peers.snapshot_failures().notify_one();
         return Err(Unreachable::new(&error).into());
+    }
+
+    if matches!(&outcome, Err(SendFailure::Failed(status)) if status.code() == Code::DataLoss) {
+        network.peers.snapshot_failures().notify_one();
+
+        if let Ok(closed) = timeout(Duration::from_millis(SNAPSHOT_REJECTED_PAUSE_MS), cancel).await
+        {
+            return Err(closed.into());
+        }
     }
 
     to_raft_result(network, outcome)
@@ -126,10 +137,6 @@ fn to_raft_result(
             .map_err(|e| malformed_response(&e).into()),
         Err(SendFailure::Closed(closed)) => Err(closed.into()),
         Err(SendFailure::Failed(status)) => {
-            if status.code() == Code::DataLoss {
-                network.peers.snapshot_failures().notify_one();
-            }
-
             let limit = Duration::from_millis(SNAPSHOT_IDLE_MS);
             Err(network
                 .rpc_error(RPCTypes::InstallSnapshot, limit, &status)

@@ -19,7 +19,7 @@ pub enum TransferLeadershipError {
     #[error("this node is not the leader")]
     NotLeader,
     /// No other voter is unsealed, reachable and able to catch up.
-    #[error("no other voter is unsealed and caught up")]
+    #[error("no other voter is unsealed and caught up with a sound state")]
     NoTarget,
     /// Another transfer is in progress.
     #[error("a leadership transfer is already in progress")]

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::{Core, Node, polling::POLL_INTERVAL};
 use crate::{
     batch::SubmitError,
-    limits::{CHECK_SILENCE_MS, CHECK_STALL_MS, STATE_CHECK_CLUSTER_VERSION},
+    limits::{CHECK_APPLY_STALL_MS, CHECK_SILENCE_MS, CHECK_STALL_MS, STATE_CHECK_CLUSTER_VERSION},
     state_check::{
         CheckSettings, Verdict,
         hash::ALGORITHM,
@@ -297,7 +297,8 @@ impl Node {
 
             let limit_ms = match activity {
                 Activity::Silent => CHECK_SILENCE_MS,
-                _ => CHECK_STALL_MS,
+                Activity::Applying(_) => CHECK_APPLY_STALL_MS,
+                Activity::Hashing(_) => CHECK_STALL_MS,
             };
             let timer = timers.activities.entry((round.id, id)).or_default();
             expects_more |= timer.update(activity) < Duration::from_millis(limit_ms);

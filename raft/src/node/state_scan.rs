@@ -99,6 +99,7 @@ impl Node {
         let view = view.ok_or("it restarted, or its state was replaced, during the check")?;
         scan.log_index = view.applied_index();
         self.check_may_scan(round, 0)?;
+        self.shared.checker.scan.store(Some(Arc::new(scan.clone())));
 
         let state = core.state.clone();
         let cache_bytes = self.shared.config.cache_bytes;

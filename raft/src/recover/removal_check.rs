@@ -4,12 +4,12 @@
 use std::{future::ready, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use tenure_proto::internal::{self as wire, operation::Operation};
+use tenure_proto::internal as wire;
 use tokio::time::timeout;
 
 use super::{RecoverError, SurvivingNode};
 use crate::{
-    fence, identity::NodeKey, limits::RECOVERY_POLL_MS, peers::Peers, removal, tls::PeerTlsOptions,
+    identity::NodeKey, limits::RECOVERY_POLL_MS, peers::Peers, removal, tls::PeerTlsOptions,
     types::NodeId,
 };
 
@@ -51,18 +51,4 @@ impl SurvivingNode {
             removal::is_proven(&rejection, self.membership_index, self.last_recovery)
         })
     }
-}
-
-/// Returns the highest ID of the recoveries that a command stores, or 0.
-pub(super) fn last_recovery_in(command: &wire::Command) -> u64 {
-    command
-        .transactions
-        .iter()
-        .flat_map(|transaction| &transaction.operations)
-        .filter_map(|operation| match &operation.operation {
-            Some(Operation::Put(put)) => fence::record::id_in_key(&put.key),
-            _ => None,
-        })
-        .max()
-        .unwrap_or(0)
 }

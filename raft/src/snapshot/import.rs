@@ -48,7 +48,7 @@ pub enum ImportError {
     #[error("snapshot checksum mismatch")]
     Checksum,
     /// The content is unreadable or does not match the header.
-    #[error("invalid snapshot: {0}")]
+    #[error("invalid snapshot, probably because the sender's copy is damaged: {0}")]
     State(#[from] StateError),
     /// A file operation failed.
     #[error("snapshot: {0}")]

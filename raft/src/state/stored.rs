@@ -2,8 +2,13 @@
 
 use std::path::Path;
 
+use bytes::Bytes;
+
 use super::{AppliedRecord, StateError, generation, keys, open};
-use crate::{database_dir, fence::record, files, rocks, snapshot, types::StoredMembership};
+use crate::{
+    damage, database_dir, fence::record, files, rocks, snapshot, state_check::records::RESULT_KEY,
+    types::StoredMembership, view::decode_record,
+};
 
 /// The position of a state or a snapshot on disk. The default stands for an empty or missing one.
 #[derive(Default)]
@@ -12,6 +17,9 @@ pub(crate) struct StoredState {
     pub membership: StoredMembership,
     /// The ID of its last recovery, or 0.
     pub last_recovery: u64,
+    /// The encoded result of its last state check, or nothing.
+    pub last_check: Bytes,
+    pub is_damaged: bool,
 }
 
 impl StoredState {
@@ -23,7 +31,14 @@ impl StoredState {
         rows.seek_for_prev(record::RANGE.1);
         rows.status()?;
 
+        let last_check = db
+            .get(RESULT_KEY)?
+            .map(|stored| decode_record(&stored))
+            .transpose()?;
+
         Ok(Self {
+            last_check: last_check.map(|record| record.value).unwrap_or_default(),
+            is_damaged: fs_err::exists(dir.join(damage::FILE))?,
             applied,
             membership,
             last_recovery: rows.key().and_then(record::id_in_key).unwrap_or(0),

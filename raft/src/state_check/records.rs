@@ -21,7 +21,7 @@ use crate::{
 };
 
 const ROUND_KEY: &[u8] = b"\x01cr";
-const RESULT_KEY: &[u8] = b"\x01cv";
+pub(crate) const RESULT_KEY: &[u8] = b"\x01cv";
 
 /// The content of both records.
 #[derive(Clone, Default)]

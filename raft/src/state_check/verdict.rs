@@ -95,7 +95,10 @@ fn describe(scan: &StateScan) -> MemberCheck {
 
     match &scan.result {
         None => member.set_outcome(CheckOutcome::Running),
-        Some(ScanResult::Damaged(_)) => member.set_outcome(CheckOutcome::Damaged),
+        Some(ScanResult::Damaged(_)) => {
+            member.set_outcome(CheckOutcome::Damaged);
+            member.detail = "its log names the file".to_owned();
+        }
         Some(ScanResult::Digest(digest)) => {
             member.set_outcome(CheckOutcome::Hashed);
             member.digest = hash::combine(digest);

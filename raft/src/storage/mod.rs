@@ -10,6 +10,7 @@ mod tests;
 
 use std::{io, path::Path, sync::Arc};
 
+use bytes::Bytes;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use tenure_platform::{blocking::spawn_blocking, reached};
 
@@ -37,6 +38,10 @@ pub(crate) struct Inspection {
     pub cluster_version: u32,
     /// The ID of the last recovery up to that position, or 0.
     pub last_recovery: u64,
+    /// The encoded result of the last state check up to that position, or nothing.
+    pub last_check: Bytes,
+    /// Whether the node has found damage in its state.
+    pub is_damaged: bool,
     /// The last entry in the state or the log.
     pub last: Option<LogId>,
     pub vote: Option<Vote>,
@@ -92,6 +97,8 @@ pub(crate) async fn inspect(
         membership: newest.membership,
         cluster_version: newest.applied.cluster_version,
         last_recovery: newest.last_recovery,
+        last_check: newest.last_check,
+        is_damaged: newest.is_damaged,
         last,
         vote: bounds.vote,
         log,

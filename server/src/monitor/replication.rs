@@ -53,7 +53,8 @@ impl ReplicationCheck {
                 format!(
                     "These members are being sent Raft snapshots repeatedly without catching up: \
                      {names}. The transfers fail, or writes arrive faster than the members receive \
-                     them. Check their logs, their links, and the free disk space on both sides."
+                     them. Check their logs, their links, the free disk space on both sides, and \
+                     whether this node reports damage."
                 ),
             ),
         }

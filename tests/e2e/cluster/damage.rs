@@ -296,7 +296,10 @@ fn a_damaged_standby_withdraws_across_restarts_and_keeps_voting() {
         cluster.restart(other).await?;
         cluster.unseal(other).await?;
         cluster.root_at(other)?.read(&format!("later/{}", SECRETS - 1), b"").await?;
-        ensure_withdrawn(&cluster, damaged).await
+        ensure_withdrawn(&cluster, damaged).await?;
+
+        cluster.node_mut(damaged)?.kill();
+        super::fence::operator(&cluster, damaged, "raft recover DATA", "DAMAGED")
     });
 }
 

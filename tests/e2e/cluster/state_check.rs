@@ -260,6 +260,10 @@ fn a_reload_returns_an_outvoted_node_to_service() {
         expect_verdict(&cluster, 0, 2, "diverged").await?;
         ensure_withdrawn(&cluster, 1).await?;
 
+        let rejection = super::non_voters::tenure(&cluster, 1, &["token", "lookup"])?;
+        ensure!(rejection.contains("use another node"), "{rejection}");
+        ensure!(!rejection.contains("quorum"), "{rejection}");
+
         let node = cluster.node_mut(1)?;
         let config = fs::read_to_string(node.config())?;
         fs::write(
@@ -269,6 +273,9 @@ fn a_reload_returns_an_outvoted_node_to_service() {
         node.reload().await?;
 
         ensure_all_serve(&cluster).await?;
-        wait_for_problem(cluster.node(1)?, "state_diverged", "not been taken out").await
+        wait_for_problem(cluster.node(1)?, "state_diverged", "not been taken out").await?;
+
+        cluster.node_mut(1)?.kill();
+        super::fence::operator(&cluster, 1, "raft recover DATA", "has diverged")
     });
 }

@@ -10,10 +10,11 @@ use tenure_client::{
 };
 use tokio::time::sleep;
 
-use super::super::common::{CommonArgs, Context};
+use super::super::common::Context;
 use crate::{
+    connection::ConnectionArgs,
     failure::{Failure, code},
-    output::{Report, columns, key_values, or_na, time},
+    output::{OutputArgs, Report, columns, key_values, or_na, time},
     progress::{Progress, Unit},
 };
 
@@ -29,14 +30,17 @@ pub(crate) struct VerifyArgs {
     status: bool,
 
     #[command(flatten)]
-    common: CommonArgs,
+    connection: ConnectionArgs,
+
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 pub(crate) async fn run(args: VerifyArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let output = &args.common.output;
+    let output = &args.output;
     output.check(&report(&StateCheck::default())?, context.env)?;
 
-    let client = context.client(&args.common)?;
+    let client = args.connection.client(context.env, context.console)?;
     let check = if args.status {
         let checks = client.state_check().await.map_err(failed)?;
         checks.running.or(checks.last).ok_or_else(|| {
@@ -130,11 +134,13 @@ fn summary(check: &StateCheck) -> String {
     match check.verdict.as_str() {
         "passed" => "Success! Every member has the same, undamaged state.".to_owned(),
         "incomplete" => format!(
-            "The state is NOT verified: there is no result from {}. Run the check again.",
+            "The state is NOT verified: there is no result from {}. Verify again once all members \
+             are running and have caught up.",
             names_with(check, &["missing"])
         ),
         "failed" => format!(
-            "The check FAILED on {}. Keep all data directories, and follow docs/operations/damaged-nodes.md.",
+            "The check FAILED on {}. Keep all data directories, and follow \
+             docs/operations/damaged-nodes.md. After a repair, verify again.",
             names_with(check, &["damaged", "differs", "diverged"])
         ),
         _ => "The check has not finished.".to_owned(),

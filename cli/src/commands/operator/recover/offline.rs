@@ -45,6 +45,11 @@ const REMOVED_WARNING: &str = "\
   with later writes, and this server will not be able to fence it. Isolate it as for a drill.
 ";
 
+const SUSPECT_WARNING: &str = "\
+- This server's state is DAMAGED or has diverged, and recovery does not repair it. Prefer another
+  survivor with the same last log entry. See docs/operations/damaged-nodes.md.
+";
+
 pub(crate) async fn run(args: RecoverArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let failed = |error: &dyn std::fmt::Display| Failure::local(format!("Error: {error}"));
     let mut survivor = SurvivingNode::open(&args.data_dir)
@@ -100,20 +105,18 @@ fn describe(survivor: &SurvivingNode) -> String {
     } else {
         VOTER_WARNINGS
     };
-    let fenced_warning = if survivor.is_fenced() {
-        FENCED_WARNING
-    } else {
-        ""
-    };
-    let removed_warning = if survivor.is_removed() {
-        REMOVED_WARNING
-    } else {
-        ""
-    };
+    let state_warnings: String = [
+        (survivor.is_fenced(), FENCED_WARNING),
+        (survivor.is_removed(), REMOVED_WARNING),
+        (survivor.is_suspect(), SUSPECT_WARNING),
+    ]
+    .into_iter()
+    .filter_map(|(applies, warning)| applies.then_some(warning))
+    .collect();
 
     format!(
         "{}\nThis server will become the only member of its cluster, with its current data.\n\
-         {fenced_warning}{removed_warning}{role_warnings}{COMMON_WARNINGS}",
+         {state_warnings}{role_warnings}{COMMON_WARNINGS}",
         key_values(&facts)
     )
 }
