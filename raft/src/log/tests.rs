@@ -329,3 +329,31 @@ impl LogStore {
         self.inner.db.delete(keys::entry(index)).unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_log_with_known_damage_opens_only_once_its_tables_verify() {
+    let dir = TempDir::new().unwrap();
+    let mut log = open(dir.path());
+    let entries = (1..=9).map(|index| entry(1, index, 64 << 10));
+    log.blocking_append(entries).await.unwrap();
+    log.inner.db.flush().unwrap();
+    log.close();
+
+    let log_dir = dir.path().join(LOG_DIR);
+    let names = files::names_in(&log_dir).unwrap();
+    let table = log_dir.join(names.iter().find(|name| name.ends_with(".sst")).unwrap());
+    let intact = fs::read(&table).unwrap();
+    let mut damaged = intact.clone();
+    damaged[intact.len() / 2] ^= 1;
+    fs::write(&table, damaged).unwrap();
+
+    let mut reader = open(dir.path()).get_log_reader().await;
+    reader.try_get_log_entries(..).await.unwrap_err();
+    drop(reader);
+
+    let error = LogStore::open(dir.path()).err().unwrap();
+    assert!(error.to_string().contains("checksum"), "{error}");
+
+    fs::write(&table, intact).unwrap();
+    assert_eq!(terms_and_indexes(&mut open(dir.path())).await.len(), 9);
+}
