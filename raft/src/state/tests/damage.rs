@@ -145,6 +145,9 @@ async fn a_manifest_that_seems_to_end_early_is_damaged() {
     let dir = TempDir::new().unwrap();
     let (state, mut machine) = filled(dir.path()).await;
     let generation = Arc::clone(state.view().unwrap().generation());
+
+    // A compaction would append another record, and the wrong length would fail a checksum instead.
+    crate::rocks::set_compactions_paused(generation.db().unwrap(), true).unwrap();
     apply(&mut machine, vec![one_put(2)]).await.unwrap();
     generation.verify_blocks().unwrap();
 
@@ -154,10 +157,8 @@ async fn a_manifest_that_seems_to_end_early_is_damaged() {
     state.flush().unwrap();
     flip(dir.path(), is_manifest, |_| last_record + 5);
 
-    assert!(matches!(
-        generation.verify_blocks(),
-        Err(StateError::ShortManifest(_))
-    ));
+    let error = generation.verify_blocks().unwrap_err();
+    assert!(matches!(error, StateError::ShortManifest(_)), "{error}");
     assert!(state.is_damaged());
 }
 

@@ -27,7 +27,7 @@ fn damaged_snapshot_changes_nothing() {
         };
         let middle = file.len() / 2;
         let mut newer = file.clone();
-        newer[11] = 9;
+        newer[11] += 1;
         let cases = [
             ("an empty file", Vec::new(), "DAMAGED_SNAPSHOT"),
             ("a file without its last byte", file[..file.len() - 1].to_vec(), "DAMAGED_SNAPSHOT"),
