@@ -143,7 +143,11 @@ fn a_cluster_that_has_moved_on_is_fenced() {
         )?;
         old.rotate().await?;
 
+        // If the voter responded, `recover` would learn of the removal, and disable the fence.
+        cluster.node_mut(VOTER)?.process()?.pause();
         recover(&mut cluster, REPLICA, "tenure operator expiration resume").await?;
+        cluster.node_mut(VOTER)?.process()?.resume();
+
         let new = cluster.root_at(REPLICA)?;
         restore(&new, &snapshot, false).await?;
         new.rotate().await?;

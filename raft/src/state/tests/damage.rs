@@ -146,7 +146,7 @@ async fn a_manifest_that_seems_to_end_early_is_damaged() {
     let (state, mut machine) = filled(dir.path()).await;
     let generation = Arc::clone(state.view().unwrap().generation());
 
-    // A compaction would append another record, and the wrong length would fail a checksum instead.
+    // A compaction would delete a table of the older state, which would then not open at all.
     crate::rocks::set_compactions_paused(generation.db().unwrap(), true).unwrap();
     apply(&mut machine, vec![one_put(2)]).await.unwrap();
     generation.verify_blocks().unwrap();
