@@ -83,7 +83,10 @@ func TestProxyFailureLeavesTheOutcomeUnknown(t *testing.T) {
 					return
 				}
 
-				logins.Add(1)
+				// A slow health check is followed by the probe for an older agent.
+				if strings.HasSuffix(r.URL.Path, "/LoginAppRole") {
+					logins.Add(1)
+				}
 				fail(w, r)
 			}, "h2")
 
