@@ -28,6 +28,9 @@ const TEST_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const WITNESS_DELAY: Duration = Duration::from_millis(200);
 /// The number of consecutive failed trials at which the device fails.
 const FAILED_TRIALS_MAX: u32 = 2;
+/// How often a trial tries to connect. A proxy can pass the first attempt to a collector that is
+/// still exiting, which resets it. If all attempts fail, so will the next write.
+const TRIAL_ATTEMPTS_MAX: u32 = 3;
 /// How long an idle timeout is trusted. A proxy could take equally long to give up.
 const IDLE_TIMEOUT_VALIDITY: Duration = Duration::from_secs(300);
 /// The error of a measured idle time.
@@ -45,8 +48,8 @@ pub(super) struct DiscardDetector {
     idle_timeout: Option<(Duration, Instant)>,
     /// Whether the last close lost records, unless it turns out to be a restart.
     suspects_loss: bool,
-    /// Whether the trial still needs its first connection attempt.
-    needs_connection: bool,
+    /// The trial's remaining connection attempts, or 0 once it has connected.
+    attempts_left: u32,
 }
 
 /// The use of the open connection.
@@ -89,11 +92,12 @@ impl DiscardDetector {
     /// Records a connection attempt that the peer did not refuse, so it is not restarting. Returns
     /// whether the close before it probably lost records.
     pub(super) fn note_attempt(&mut self) -> bool {
-        self.needs_connection = false;
+        self.attempts_left = self.attempts_left.saturating_sub(1);
         std::mem::take(&mut self.suspects_loss)
     }
 
     pub(super) fn note_open(&mut self, now: Instant) {
+        self.attempts_left = 0;
         self.connection = Some(Activity {
             opened_at: now,
             written_at: now,
@@ -179,7 +183,7 @@ impl DiscardDetector {
 
         self.trial = Some(next);
         self.idle_timeout = None;
-        self.needs_connection = true;
+        self.attempts_left = TRIAL_ATTEMPTS_MAX;
     }
 
     /// Cancels the trial, because the peer closed its connection together with the witness.
@@ -224,14 +228,14 @@ impl DiscardDetector {
     pub(super) fn needs_checks(&self, now: Instant) -> bool {
         match &self.connection {
             Some(connection) => now - connection.written_at < GIVE_UP_TIME_MAX,
-            None => self.needs_connection,
+            None => self.attempts_left > 0,
         }
     }
 
     pub(super) fn needs_test_record(&self, now: Instant) -> bool {
         match (&self.trial, &self.connection) {
             (Some(trial), Some(connection)) => now - connection.written_at >= trial.test_interval(),
-            _ => self.needs_connection,
+            _ => self.attempts_left > 0,
         }
     }
 

@@ -136,3 +136,34 @@ fn large_records_hide_no_proxy_without_a_backend() {
         assert!(outcome.is_failing, "{interval}");
     }
 }
+
+/// Returns a detector whose peer has just closed a connection.
+fn after_a_close(now: Instant) -> DiscardDetector {
+    let mut detector = DiscardDetector::default();
+    detector.note_open(now);
+    detector.note_close(now);
+    detector
+}
+
+#[test]
+fn a_trial_connects_again_after_a_failed_attempt() {
+    let now = Instant::now();
+    let mut detector = after_a_close(now);
+
+    detector.note_attempt();
+
+    assert!(detector.needs_checks(now));
+    assert!(detector.needs_test_record(now));
+}
+
+#[test]
+fn a_trial_stops_connecting_if_every_attempt_fails() {
+    let now = Instant::now();
+    let mut detector = after_a_close(now);
+
+    for _ in 0..TRIAL_ATTEMPTS_MAX {
+        detector.note_attempt();
+    }
+
+    assert!(!detector.needs_checks(now));
+}
