@@ -28,8 +28,8 @@ const TEST_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const WITNESS_DELAY: Duration = Duration::from_millis(200);
 /// The number of consecutive failed trials at which the device fails.
 const FAILED_TRIALS_MAX: u32 = 2;
-/// How often a trial tries to connect. A proxy can pass the first attempt to a collector that is
-/// still exiting, which resets it. If all attempts fail, so will the next write.
+/// The number of connection attempts in a trial. A proxy can pass the first one to a collector that
+/// is still exiting, which resets it.
 const TRIAL_ATTEMPTS_MAX: u32 = 3;
 /// How long an idle timeout is trusted. A proxy could take equally long to give up.
 const IDLE_TIMEOUT_VALIDITY: Duration = Duration::from_secs(300);
@@ -94,6 +94,11 @@ impl DiscardDetector {
     pub(super) fn note_attempt(&mut self) -> bool {
         self.attempts_left = self.attempts_left.saturating_sub(1);
         std::mem::take(&mut self.suspects_loss)
+    }
+
+    /// Ends the trial's attempts, because each further timeout would delay the queued records.
+    pub(super) fn note_connect_timeout(&mut self) {
+        self.attempts_left = 0;
     }
 
     pub(super) fn note_open(&mut self, now: Instant) {

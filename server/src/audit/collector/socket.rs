@@ -137,6 +137,7 @@ impl SocketSender {
             Err(ErrorKind::ConnectionRefused | ErrorKind::NotFound) => {
                 self.detector = DiscardDetector::default();
             }
+            Err(ErrorKind::TimedOut) => self.detector.note_connect_timeout(),
             Ok(Connection::Stream(_)) => self.detector.note_open(Instant::now()),
             _ => {}
         }

@@ -167,3 +167,14 @@ fn a_trial_stops_connecting_if_every_attempt_fails() {
 
     assert!(!detector.needs_checks(now));
 }
+
+#[test]
+fn a_trial_does_not_repeat_an_attempt_that_timed_out() {
+    let now = Instant::now();
+    let mut detector = after_a_close(now);
+
+    detector.note_connect_timeout();
+    detector.note_attempt();
+
+    assert!(!detector.needs_checks(now));
+}
