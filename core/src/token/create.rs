@@ -426,10 +426,13 @@ pub(crate) fn plan_token(
 
     let view = context.view;
     let barrier = context.view.barrier();
+    let is_chosen = id.is_some();
     let id = id.unwrap_or_else(|| TokenId::issue(random));
     let hash = barrier.token_hash(&id);
-    // The ID of a revoked or expired token stays taken until its record is cleaned up.
-    if view.get::<Tokens>(&hash)?.is_some() {
+    // The ID of a revoked or expired token stays taken until its record is cleaned up. A generated
+    // ID is as unlikely to be taken as to be guessed, and its lookup would search every level of
+    // the database.
+    if is_chosen && view.get::<Tokens>(&hash)?.is_some() {
         return Err(TokenError::argument(
             "id",
             "a token with this ID already exists",
@@ -440,6 +443,7 @@ pub(crate) fn plan_token(
     let lease = key_of_token_lease(barrier, &hash, &record);
     quota::admit_token(context, &mut txn, &record.path, &lease)?;
 
+    // The token gauge assumes that this never replaces a row.
     txn.insert::<Tokens>(barrier, &hash, &record, random)?;
     if let Some(accessor) = record.accessor.clone() {
         let key = barrier.accessor_hash(&accessor);

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use crate::{
     limits::{RECORD_COUNT_PAGE_ROWS, RECORD_COUNT_RETRY_MS},
-    state::{CountedKind, RecordChanges, store_error},
+    state::{CountedKind, KeyChange, RecordChanges, store_error},
     telemetry::OptionalGauge,
 };
 
@@ -132,20 +132,25 @@ impl RecordCounter {
     }
 
     /// Adjusts the counts of `old` for the keys written since. A put may replace a record and a
-    /// delete may find none, so each key is looked up. In key order, most lookups hit the cache.
+    /// delete may find none, so each key is looked up unless it is known to be new. In key order,
+    /// most lookups hit the cache.
     async fn adjust(
         &mut self,
         old: View,
         mut counts: Counts,
-        written: BTreeMap<Box<[u8]>, bool>,
+        written: BTreeMap<Box<[u8]>, KeyChange>,
     ) -> Option<Counts> {
         if written.is_empty() {
             return Some(counts);
         }
-        self.keys_read.inc_by(written.len() as u64);
+
+        let lookups = written.values().filter(|change| !change.is_new).count();
+        self.keys_read.inc_by(lookups as u64);
+
         self.read(move || {
-            for (key, exists) in written {
-                counts.add(&key, i64::from(exists) - i64::from(old.contains_key(&key)?));
+            for (key, change) in written {
+                let existed = !change.is_new && old.contains_key(&key)?;
+                counts.add(&key, i64::from(change.exists) - i64::from(existed));
             }
             Ok(counts)
         })

@@ -49,7 +49,7 @@ pub use self::{
     keys::{Keys, KeysError, SealInfo, Unsealed},
     observer::StateObserver,
     rate_limits::{RateLimitHeaders, RateLimited, RateLimiter},
-    record_changes::{CountedKind, RecordChanges},
+    record_changes::{CountedKind, KeyChange, RecordChanges},
     store::{StateView, transaction},
     waiting::WaitLimiter,
     wakeup::ExpirationWakeup,

@@ -60,6 +60,15 @@ impl CountedKind {
     }
 }
 
+/// The combined effect of consecutive writes to one key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyChange {
+    /// Whether the key is known to have been absent before the writes.
+    pub is_new: bool,
+    /// Whether the key exists after them.
+    pub exists: bool,
+}
+
 /// The writes to counted records that have not been counted yet.
 #[derive(Default)]
 pub struct RecordChanges(Mutex<Queue>);
@@ -108,9 +117,9 @@ impl RecordChanges {
         }
     }
 
-    /// Removes the writes up to `revision`, and returns whether each written key exists at that
-    /// revision. Returns `None` if writes since the last call are missing.
-    pub fn take_up_to(&self, revision: u64) -> Option<BTreeMap<Box<[u8]>, bool>> {
+    /// Removes the writes up to `revision`, and returns their effect on each key. Returns `None`
+    /// if writes since the last call are missing.
+    pub fn take_up_to(&self, revision: u64) -> Option<BTreeMap<Box<[u8]>, KeyChange>> {
         let mut queue = self.lock();
         let count = queue.writes.partition_point(|write| write.0 <= revision);
         let newer = queue.writes.split_off(count);
@@ -118,8 +127,19 @@ impl RecordChanges {
         let is_complete = queue.dropped_up_to <= queue.taken_up_to;
         queue.taken_up_to = revision;
         drop(queue);
-        let writes = writes.into_iter().map(|(_, key, exists)| (key, exists));
-        is_complete.then(|| writes.collect())
+        if !is_complete {
+            return None;
+        }
+
+        let mut changes = BTreeMap::new();
+        for (_, key, exists) in writes {
+            // No release creates a token over an existing one. Other records can be replaced.
+            let is_new = exists && CountedKind::from_key(&key) == Some(CountedKind::Token);
+            let change = changes.entry(key).or_insert(KeyChange { is_new, exists });
+            change.exists = exists;
+        }
+
+        Some(changes)
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
@@ -161,10 +181,37 @@ mod tests {
         let uncounted = put(vec![TAG, 0].into(), 2);
         changes.applied(&[put(key(1), 1), delete, uncounted, put(key(1), 3)]);
         for (revision, exists) in [(2, false), (3, true)] {
-            let expected = BTreeMap::from([(key(1)[..].into(), exists)]);
+            let change = KeyChange {
+                is_new: true,
+                exists,
+            };
+            let expected = BTreeMap::from([(key(1)[..].into(), change)]);
             assert_eq!(changes.take_up_to(revision), Some(expected));
         }
         assert_eq!(changes.take_up_to(4), Some(BTreeMap::new()));
+    }
+
+    #[test]
+    fn a_token_that_is_deleted_and_created_again_is_not_new() {
+        let changes = RecordChanges::default();
+        let delete = Change::Delete {
+            key: key(1),
+            revision: 1,
+        };
+
+        changes.applied(&[delete, put(key(1), 2)]);
+
+        assert!(!changes.take_up_to(2).unwrap()[&key(1)[..]].is_new);
+    }
+
+    #[test]
+    fn a_created_lease_may_replace_another() {
+        let changes = RecordChanges::default();
+        let lease = Bytes::from(vec![TAG, Leases::ID, 1]);
+
+        changes.applied(&[put(lease.clone(), 1)]);
+
+        assert!(!changes.take_up_to(1).unwrap()[&lease[..]].is_new);
     }
 
     #[test]
