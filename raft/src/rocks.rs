@@ -22,12 +22,16 @@ const LOG_CACHE_BYTES: usize = 8 * MIB;
 const INSPECT_CACHE_BYTES: usize = MIB;
 /// Size of one log memtable.
 const LOG_MEMTABLE_BYTES: usize = 32 * MIB;
-/// Size of one state memtable.
-const STATE_MEMTABLE_BYTES: usize = 32 * MIB;
-/// A memtable is flushed once it holds this many range deletions. RocksDB needs memory and time
+/// Size of one state memtable. Keys are hashes, so an insertion into a larger one mostly waits for
+/// misses of the CPU's cache.
+const STATE_MEMTABLE_BYTES: usize = 8 * MIB;
+/// The number of state memtables that are flushed into one file. Smaller files would need more
+/// compactions, and more memtables would slow scans down.
+const STATE_MEMTABLES_PER_FLUSH: i32 = 4;
+/// Memtables are flushed once they hold this many range deletions. RocksDB needs memory and time
 /// quadratic in the number of overlapping ones, and a quiet node would not flush for weeks. Earlier
 /// releases wrote overlapping ranges, which still arrive through log replay and from an old leader.
-const MEMTABLE_RANGE_DELETIONS_MAX: usize = 256;
+const MEMTABLE_RANGE_DELETIONS_MAX: i32 = 256;
 /// RocksDB delays appends once level 0 of the log has this many files, and stops them at twice as
 /// many. This keeps purged entries from filling the disk.
 const LOG_SLOWDOWN_FILES: i32 = 64;
@@ -44,7 +48,7 @@ const SIMULATED_OPTIONS: &str = "allow_fallocate=false;avoid_flush_during_shutdo
 
 /// Returns the options for the log database.
 pub fn log_options() -> Result<Options, rocksdb::Error> {
-    let mut options = common_options()?;
+    let mut options = common_options(1)?;
 
     // `append` writes to the WAL buffer. The sync thread flushes and fsyncs it once for all queued
     // appends.
@@ -79,15 +83,16 @@ pub fn log_options() -> Result<Options, rocksdb::Error> {
 /// Returns the options for the state database. All generations share `cache`, so that a snapshot
 /// install does not double the memory.
 pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
-    let mut options = common_options()?;
+    let mut options = common_options(STATE_MEMTABLES_PER_FLUSH)?;
 
     options.set_write_buffer_size(STATE_MEMTABLE_BYTES);
     // Most lookups are of keys that were not written recently. A filter spares them the search of
     // each memtable.
     options.set_memtable_whole_key_filtering(true);
     options.set_memtable_prefix_bloom_ratio(0.02);
-    // One active memtable and two being flushed.
-    options.set_max_write_buffer_number(3);
+    // One group of memtables can fill while two await their flush. RocksDB delays writes to the
+    // last memtable, and stops them when it is full.
+    options.set_max_write_buffer_number(3 * STATE_MEMTABLES_PER_FLUSH);
     // With one column family, each flush includes the `Applied` record of its batches. The state on
     // disk therefore always corresponds to one log index.
     options.set_atomic_flush(false);
@@ -117,7 +122,7 @@ pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
 
 /// Returns the options for inspecting a snapshot or a stopped node's databases, read-only.
 pub fn inspect_options() -> Result<Options, rocksdb::Error> {
-    let mut options = common_options()?;
+    let mut options = common_options(1)?;
     options.create_if_missing(false);
     // Few open files and a small cache keep this cheap for a snapshot of any size.
     options.set_max_open_files(16);
@@ -232,7 +237,7 @@ pub(crate) fn flush_log_unless_behind(db: &DB) -> Result<(), rocksdb::Error> {
     db.flush_opt(&flush)
 }
 
-fn common_options() -> Result<Options, rocksdb::Error> {
+fn common_options(memtables_per_flush: i32) -> Result<Options, rocksdb::Error> {
     if !is_simulated() {
         // All databases of a process share this pool.
         Env::new()?.set_background_threads(COMPACTION_THREADS);
@@ -243,7 +248,8 @@ fn common_options() -> Result<Options, rocksdb::Error> {
     let option_string = if is_simulated() {
         SIMULATED_OPTIONS.to_owned()
     } else {
-        format!("memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS_MAX}")
+        let range_deletions = MEMTABLE_RANGE_DELETIONS_MAX / memtables_per_flush;
+        format!("memtable_max_range_deletions={range_deletions}")
     };
     let mut options = Options::default().get_options_from_string(option_string)?;
 
@@ -254,6 +260,7 @@ fn common_options() -> Result<Options, rocksdb::Error> {
     // Values are encrypted, so they do not compress.
     options.set_compression_type(DBCompressionType::None);
 
+    options.set_min_write_buffer_number_to_merge(memtables_per_flush);
     // Each database runs one flush and one compaction at a time.
     options.set_max_background_jobs(2);
     // Write back dirty pages incrementally, so that a large flush does not delay the log's fsync on

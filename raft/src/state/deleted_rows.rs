@@ -136,7 +136,7 @@ pub(crate) struct DeletionStats {
     /// The rows in table files, including deleted ones.
     rows: u64,
     deleted_in_files: u64,
-    deleted_in_memtable: u64,
+    deleted_in_memtables: u64,
 }
 
 impl DeletionStats {
@@ -144,13 +144,15 @@ impl DeletionStats {
     pub fn read(db: &DB) -> Result<Self, rocksdb::Error> {
         let files = db.live_files()?;
         let upper_files = files.iter().filter(|file| file.level < LAST_LEVEL);
-        let in_memtable = db.property_int_value(properties::NUM_DELETES_ACTIVE_MEM_TABLE)?;
+        let in_active = db.property_int_value(properties::NUM_DELETES_ACTIVE_MEM_TABLE)?;
+        // Full memtables wait for others to share their flush, on a quiet node indefinitely.
+        let in_full = db.property_int_value(properties::NUM_DELETES_IMM_MEM_TABLES)?;
 
         Ok(Self {
             bytes: files.iter().map(|file| file.size as u64).sum(),
             rows: files.iter().map(estimate_rows).sum(),
             deleted_in_files: upper_files.map(|file| file.num_deletions).sum(),
-            deleted_in_memtable: in_memtable.unwrap_or(0),
+            deleted_in_memtables: in_active.unwrap_or(0) + in_full.unwrap_or(0),
         })
     }
 
@@ -160,7 +162,7 @@ impl DeletionStats {
             return self.deleted_in_files;
         }
 
-        self.deleted_in_files + self.deleted_in_memtable
+        self.deleted_in_files + self.deleted_in_memtables
     }
 }
 
@@ -180,7 +182,7 @@ pub(crate) enum Compaction {
 
 /// Follows a database's statistics over time.
 pub(crate) struct CompactionPolicy {
-    /// The start of the current quiet period, and the memtable's deleted rows at that time.
+    /// The start of the current quiet period, and the memtables' deleted rows at that time.
     quiet_since: (Instant, u64),
     /// When the state last had too few deleted rows to compact.
     clean_at: Instant,
@@ -203,8 +205,8 @@ impl CompactionPolicy {
         scans: &SlowScans,
         now: Instant,
     ) -> Option<Compaction> {
-        if stats.deleted_in_memtable.abs_diff(self.quiet_since.1) >= DELETED_ROWS_MIN {
-            self.quiet_since = (now, stats.deleted_in_memtable);
+        if stats.deleted_in_memtables.abs_diff(self.quiet_since.1) >= DELETED_ROWS_MIN {
+            self.quiet_since = (now, stats.deleted_in_memtables);
         }
 
         if stats.deleted() < DELETED_ROWS_MIN {
@@ -236,12 +238,12 @@ impl CompactionPolicy {
 mod tests {
     use super::*;
 
-    fn stats(deleted_in_files: u64, deleted_in_memtable: u64) -> DeletionStats {
+    fn stats(deleted_in_files: u64, deleted_in_memtables: u64) -> DeletionStats {
         DeletionStats {
             bytes: 100_000_000,
             rows: 1_000_000,
             deleted_in_files,
-            deleted_in_memtable,
+            deleted_in_memtables,
         }
     }
 
@@ -302,6 +304,20 @@ mod tests {
         let compactions = hour.filter_map(|now| policy.due(large, &scans, now));
 
         assert_eq!(compactions.count(), 1);
+    }
+
+    #[test]
+    fn deletions_in_a_full_memtable_count() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = crate::rocks::state_options(&rocksdb::Cache::new_lru_cache(1 << 20)).unwrap();
+        let db = DB::open(&options, dir.path()).unwrap();
+
+        db.delete("deleted").unwrap();
+        for key in 0..12 {
+            db.put([key], vec![0; 1 << 20]).unwrap();
+        }
+
+        assert_eq!(DeletionStats::read(&db).unwrap().deleted_in_memtables, 1);
     }
 
     #[test]

@@ -25,6 +25,7 @@ use crate::{
 mod cluster_version;
 mod damage;
 mod deleted_rows;
+mod memtables;
 mod other_files;
 mod state_check;
 mod swap;
@@ -551,9 +552,21 @@ async fn range_deletions_do_not_accumulate_in_the_memtable() {
     }
     let view = state.view().unwrap();
     let db = view.generation().db().unwrap();
-    let entries = db.property_int_value("rocksdb.num-entries-active-mem-table");
-    let entries = entries.unwrap().unwrap();
-    assert!(entries < DELETIONS / 4, "{entries} entries");
+
+    let deadline = Instant::now() + tenure_testing::HANG_LIMIT;
+    while entries_in_memtables(db) >= DELETIONS / 4 {
+        assert!(Instant::now() < deadline, "the memtables were not flushed");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+fn entries_in_memtables(db: &rocksdb::DB) -> u64 {
+    let counts = ["active-mem-table", "imm-mem-tables"].map(|table| {
+        let property = format!("rocksdb.num-entries-{table}");
+        db.property_int_value(property.as_str()).unwrap().unwrap()
+    });
+
+    counts.iter().sum()
 }
 
 #[tokio::test]
@@ -575,12 +588,9 @@ async fn deleted_rows_that_slow_a_scan_down_are_compacted_away() {
     let generation = Arc::clone(state.view().unwrap().generation());
     let stored_rows = || {
         let db = generation.db().unwrap();
-        let in_memory = ["active-mem-table", "imm-mem-tables"].map(|table| {
-            let property = format!("rocksdb.num-entries-{table}");
-            db.property_int_value(property.as_str()).unwrap().unwrap()
-        });
+        let in_memory = entries_in_memtables(db);
         let files = db.live_files().unwrap();
-        in_memory.iter().sum::<u64>() + files.iter().map(|file| file.num_entries).sum::<u64>()
+        in_memory + files.iter().map(|file| file.num_entries).sum::<u64>()
     };
     let deadline = Instant::now() + tenure_testing::time_limit(Duration::from_secs(30));
     for index in 3.. {
