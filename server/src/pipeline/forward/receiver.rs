@@ -29,6 +29,10 @@ use crate::{
     limits::{FORWARD_BATCH_BYTES, FORWARD_CALLS_MAX, FORWARD_PART_BYTES},
 };
 
+/// The number of yields before a message is sent. One yield runs only this thread's tasks,
+/// and a commit's calls are spread over all threads.
+const GATHER_ROUNDS_MAX: usize = 3;
+
 type CallResult = Result<ForwardResponse, Status>;
 
 /// Runs each call in `requests` with `execute`, and returns the stream of their results.
@@ -81,7 +85,12 @@ where
             }
 
             // Let the other calls of the same commit add their results to this message.
-            yield_now().await;
+            for _ in 0..GATHER_ROUNDS_MAX {
+                yield_now().await;
+                if self.tasks.is_empty() {
+                    break;
+                }
+            }
             while let Some(request) = self.requests.next().now_or_never() {
                 self.accept(request?.ok()?);
             }
