@@ -2,6 +2,8 @@
 //! revokes the tokens again.
 
 mod explosion;
+mod read_comparison;
+mod restarts;
 
 use std::{
     path::{Path, PathBuf},
@@ -10,10 +12,10 @@ use std::{
 
 use tenure_tests::{
     isolation,
-    server_cluster::{Outcome, Traffic, tenure_binary, wait_until},
+    server_cluster::{Outcome, tenure_binary, wait_until},
 };
 
-use super::{format_millis, median, temp_dir};
+use super::{format_millis, temp_dir};
 use crate::{
     closed_loop::Window,
     limits::FILL_CLIENTS,
@@ -32,11 +34,18 @@ const SLICE: Window = Window {
 };
 /// How often reads and failovers are measured; the median is reported.
 const ROUNDS: usize = 3;
-/// The least share of the empty cluster's read rate that the full one should have, and of the login
-/// rate halfway through the run.
-const THROUGHPUT_TARGET: f64 = 0.9;
+/// The least share of the empty cluster's read rate that the full one should have.
+const READS_TARGET: f64 = 0.9;
+/// The least share of the login rate halfway through the run. A fifth of the run has up to two large
+/// compactions, each of which lowers its rate by about 10%.
+const HALFWAY_LOGINS_TARGET: f64 = 0.75;
 /// The least share of the first login rate. The first logins pay for almost no compaction.
 const FIRST_LOGINS_TARGET: f64 = 0.65;
+/// The least share of the first read rate right after the logins, whose compactions may still run.
+const READS_AFTER_LOGINS_TARGET: f64 = 0.5;
+/// The time allowed for replaying the entries that a killed node had not flushed. Their size has a
+/// fixed bound, but the empty cluster has almost none.
+const REPLAY_TARGET: Duration = Duration::from_millis(500);
 const MEMORY_TARGET_MIB: u64 = 400;
 const DISK_TARGET_MIB: u64 = 1_000;
 /// How long a restarted or new node may take to catch up.
@@ -59,8 +68,6 @@ struct Figures {
     failed_reads: u64,
     memory_mib: u64,
     disk_mib: u64,
-    failover: Duration,
-    restart: Duration,
 }
 
 /// Runs the benchmark.
@@ -73,9 +80,14 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let endpoint = tenure.http_endpoint(TargetNode::Active).await?;
     let mut fixture = Fixture::create(&endpoint, tenure.keys.root.expose()).await?;
     let empty = measure(&mut tenure, &fixture).await?;
+    let empty_times = restarts::measure(&mut tenure).await?;
 
     let (rates, failed_logins) = fill(&mut tenure, &fixture, arguments.tokens).await?;
     let full = measure(&mut tenure, &fixture).await?;
+    let compared = read_comparison::run(&mut tenure, &fixture, dir).await?;
+    let active = tenure.node_index(TargetNode::Active).await?;
+    let settled_disk_mib = disk_usage(&tenure.cluster.node(active)?.data)? >> 20;
+    let full_times = restarts::measure(&mut tenure).await?;
 
     let mut report = Report::default();
     let tokens = format!("{} tokens", format_count(arguments.tokens.into()));
@@ -84,7 +96,11 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let [first, halfway, last] = [0, 2, 4].map(|fifth| mean_of_fifth(&rates, fifth));
     for (earlier, share, when) in [
         (first, FIRST_LOGINS_TARGET, "empty"),
-        (halfway, THROUGHPUT_TARGET, "the rate at half of the tokens"),
+        (
+            halfway,
+            HALFWAY_LOGINS_TARGET,
+            "the rate at half of the tokens",
+        ),
     ] {
         let target = format!("{:.0}% of {when}", share * 100.0);
         report.check_target("Logins per second", &target, last >= earlier * share);
@@ -97,13 +113,25 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         report.add_row(&[name, &empty, &full]);
     };
 
-    let reads = [empty.reads_per_second, full.reads_per_second];
-    row(
-        "kv reads per second",
-        reads.map(format_count),
-        &format!("{:.0}% of empty", THROUGHPUT_TARGET * 100.0),
-        reads[1] >= reads[0] * THROUGHPUT_TARGET,
-    );
+    for (name, reads, share) in [
+        (
+            "kv reads per second, before and right after the logins",
+            [empty.reads_per_second, full.reads_per_second],
+            READS_AFTER_LOGINS_TARGET,
+        ),
+        (
+            "kv reads per second, two clusters in turns",
+            compared.each_ref().map(|sample| sample.rate),
+            READS_TARGET,
+        ),
+    ] {
+        row(
+            name,
+            reads.map(format_count),
+            &format!("{:.0}% of empty", share * 100.0),
+            reads[1] >= reads[0] * share,
+        );
+    }
 
     for (name, sizes, target) in [
         (
@@ -112,8 +140,13 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             MEMORY_TARGET_MIB,
         ),
         (
-            "Disk of the active node",
+            "Disk of the active node, right after the logins",
             [empty.disk_mib, full.disk_mib],
+            DISK_TARGET_MIB + explosion::DISK_GROWTH_MIB,
+        ),
+        (
+            "Disk of the active node, after the reads",
+            [empty.disk_mib, settled_disk_mib],
             DISK_TARGET_MIB,
         ),
     ] {
@@ -125,24 +158,41 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         );
     }
 
-    for (name, times, factor) in [
+    for (name, times, target) in [
         (
             "Pause in writes after a kill",
-            [empty.failover, full.failover],
-            1.5,
+            [empty_times.failover, full_times.failover],
+            empty_times.failover.mul_f64(1.5),
         ),
-        ("Restart until ready", [empty.restart, full.restart], 2.0),
+        (
+            "Restart after a kill",
+            [
+                empty_times.restart_after_kill,
+                full_times.restart_after_kill,
+            ],
+            empty_times.restart_after_kill * 2 + REPLAY_TARGET,
+        ),
+        (
+            "Restart after a shutdown",
+            [
+                empty_times.restart_after_shutdown,
+                full_times.restart_after_shutdown,
+            ],
+            empty_times.restart_after_shutdown * 2,
+        ),
     ] {
-        let is_met = times[1] <= times[0].mul_f64(factor);
         row(
             name,
             times.map(format_millis),
-            &format!("{factor}× empty"),
-            is_met,
+            &format_millis(target),
+            times[1] <= target,
         );
     }
 
-    let failures = [empty.failed_reads, failed_logins + full.failed_reads];
+    let failures = [
+        empty.failed_reads + compared[0].failures,
+        failed_logins + full.failed_reads + compared[1].failures,
+    ];
     let cells = failures.map(|count| format_count(count as f64));
     row("Failed requests", cells, "0", failures == [0, 0]);
 
@@ -246,21 +296,11 @@ async fn measure(tenure: &mut Tenure, fixture: &Fixture) -> Outcome<Figures> {
     let memory_mib = memory::mib(node.process()?.pid(), memory::RESIDENT)?;
     let disk_mib = disk_usage(&node.data)? >> 20;
 
-    let mut failovers = Vec::new();
-    let mut restarts = Vec::new();
-    for _ in 0..ROUNDS {
-        let (failover, restart) = kill_and_restart(tenure).await?;
-        failovers.push(failover);
-        restarts.push(restart);
-    }
-
     Ok(Figures {
         failed_reads: reads.iter().map(|sample| sample.failures).sum(),
         reads_per_second: Sample::median(&reads).rate,
         memory_mib,
         disk_mib,
-        failover: median(&mut failovers),
-        restart: median(&mut restarts),
     })
 }
 
@@ -277,35 +317,6 @@ fn disk_usage(dir: &Path) -> Outcome<u64> {
         .next()
         .and_then(|kib| kib.parse::<u64>().ok());
     Ok(kib.ok_or("du printed no size")? << 10)
-}
-
-/// Kills the active node. Returns the pause in writes, and the time that the node then takes from
-/// its start until it serves a read.
-async fn kill_and_restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> {
-    let active = tenure.node_index(TargetNode::Active).await?;
-    let cluster = &mut tenure.cluster;
-    let others: Vec<usize> = (0..3).filter(|index| *index != active).collect();
-    let traffic = Traffic::saturating(cluster, &others, 1)?;
-    traffic.wait_acked(20).await?;
-
-    let killed = Instant::now();
-    cluster.node_mut(active)?.kill();
-    cluster.wait_active_except(&[active]).await?;
-    traffic.wait_acked(20).await?;
-    let pause = traffic.longest_gap(killed);
-    traffic.finish().await?.verify(cluster, &others).await?;
-
-    let started = Instant::now();
-    cluster.restart(active).await?;
-    cluster.unseal(active).await?;
-    let node = cluster.node(active)?;
-    let root = cluster.root();
-    let read = async || node.ensure_accepts(&root).await;
-    wait_until("the restarted node serves a read", CATCH_UP_TIMEOUT, read).await?;
-    let restart = started.elapsed();
-
-    cluster.wait_converged().await?;
-    Ok((pause, restart))
 }
 
 /// Adds a node, and returns the time until it is an unsealed voter.

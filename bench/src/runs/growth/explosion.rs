@@ -39,7 +39,7 @@ const MEMORY_TARGET_MIB: u64 = 700;
 /// The disk use may grow by this share, or by [`DISK_GROWTH_MIB`] if that is more.
 const DISK_GROWTH_TARGET: f64 = 0.25;
 /// Obsolete snapshot files, a compaction's output and the events need this much at any size.
-const DISK_GROWTH_MIB: u64 = 1_024;
+pub(super) const DISK_GROWTH_MIB: u64 = 1_024;
 /// The state may keep this much for events, plus 10% of its former size.
 const RETAINED_MIB: u64 = 256;
 
