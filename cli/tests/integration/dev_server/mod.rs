@@ -22,7 +22,7 @@ mod vault_flags;
 
 use std::{
     io::{BufRead, BufReader},
-    path::Path,
+    path::PathBuf,
     process::{Child, Command, Output, Stdio},
     time::Duration,
 };
@@ -30,7 +30,6 @@ use std::{
 use tempfile::TempDir;
 use tenure_testing::time_limit;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_tenure");
 const ROOT_TOKEN: &str = "dev-root-canary";
 
 const JOB_HELPERS: &str = r#"
@@ -51,6 +50,12 @@ tenure kv put secret/app password=canary
 } >/dev/null
 "#;
 
+/// Returns the binary under test. A measurement selects a release build with `TENURE_TEST_BINARY`.
+fn binary() -> PathBuf {
+    let selected = std::env::var_os("TENURE_TEST_BINARY");
+    selected.map_or_else(|| env!("CARGO_BIN_EXE_tenure").into(), PathBuf::from)
+}
+
 /// A dev server on a free loopback port. It is killed on drop.
 struct DevServer {
     process: Child,
@@ -65,7 +70,7 @@ impl DevServer {
         let config = home.path().join("server.hcl");
         std::fs::write(&config, "unsafe_allow_api_audit_creation = true\n").unwrap();
         let log = tempfile::NamedTempFile::new().unwrap();
-        let process = Command::new(BINARY)
+        let process = Command::new(binary())
             .args(["server", "-dev", "-dev-no-store-token"])
             .args([
                 "-dev-listen-address=127.0.0.1:0",
@@ -107,7 +112,8 @@ impl DevServer {
     /// Runs a shell script that has the binary in its `PATH` and the root token. `$LIMIT` is the
     /// time limit of one step in seconds, and `$POLLS` is the same limit in tenths of a second.
     fn shell(&self, script: &str) -> Output {
-        let bin = Path::new(BINARY).parent().unwrap().display();
+        let binary = binary();
+        let bin = binary.parent().unwrap().display();
         let limit = time_limit(Duration::from_secs(60)).as_secs();
 
         sh().args(["-ec", script])

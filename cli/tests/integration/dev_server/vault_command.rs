@@ -1,6 +1,6 @@
 //! Tests the binary behind a link named `vault`, and that `tenure` does not follow its conventions.
 
-use super::{BINARY, DevServer};
+use super::{DevServer, binary};
 
 /// Defines `start FLAG…`, which starts a server as `vault`, and applies the exports in its banner.
 const START: &str = r#"
@@ -15,7 +15,7 @@ start() {
 /// Starts a server whose scripts can run `./vault`.
 fn server() -> DevServer {
     let server = DevServer::start();
-    std::os::unix::fs::symlink(BINARY, server.home.path().join("vault")).unwrap();
+    std::os::unix::fs::symlink(binary(), server.home.path().join("vault")).unwrap();
     server
 }
 

@@ -7,7 +7,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use crate::dev_server::{BINARY, DevServer, ROOT_TOKEN};
+use crate::dev_server::{DevServer, ROOT_TOKEN, binary};
 
 /// A server with a source to copy from.
 struct Migration<'a> {
@@ -29,7 +29,7 @@ impl<'a> Migration<'a> {
 
     /// Opens the target's `backup.snap`.
     fn from_snapshot(target: &'a DevServer) -> Self {
-        let process = Command::new(BINARY)
+        let process = Command::new(binary())
             .args(["operator", "raft", "snapshot", "open", "backup.snap"])
             .current_dir(target.home.path())
             .env_clear()
