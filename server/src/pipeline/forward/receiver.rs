@@ -29,9 +29,9 @@ use crate::{
     limits::{FORWARD_BATCH_BYTES, FORWARD_CALLS_MAX, FORWARD_PART_BYTES},
 };
 
-/// The number of yields before a message is sent. One yield runs only this thread's tasks,
-/// and a commit's calls are spread over all threads.
-const GATHER_ROUNDS_MAX: usize = 3;
+/// The number of yields before a message is sent while other calls are running. One yield runs only
+/// this thread's tasks, and a commit's calls are spread over all threads.
+const GATHER_YIELDS: usize = 3;
 
 type CallResult = Result<ForwardResponse, Status>;
 
@@ -85,12 +85,12 @@ where
             }
 
             // Let the other calls of the same commit add their results to this message.
-            for _ in 0..GATHER_ROUNDS_MAX {
+            let is_alone = self.tasks.is_empty();
+            let yields = if is_alone { 1 } else { GATHER_YIELDS };
+            for _ in 0..yields {
                 yield_now().await;
-                if self.tasks.is_empty() {
-                    break;
-                }
             }
+
             while let Some(request) = self.requests.next().now_or_never() {
                 self.accept(request?.ok()?);
             }
