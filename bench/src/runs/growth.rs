@@ -36,8 +36,8 @@ const SLICE: Window = Window {
 const ROUNDS: usize = 3;
 /// The least share of the empty cluster's read rate that the full one should have.
 const READS_TARGET: f64 = 0.9;
-/// The least share of the login rate halfway through the run. A fifth of the run has up to two large
-/// compactions, each of which lowers its rate by about 10%.
+/// The least share of the login rate halfway through the run. Each 20% of the run has up to two
+/// large compactions, each of which lowers its rate by about 10%.
 const HALFWAY_LOGINS_TARGET: f64 = 0.75;
 /// The least share of the first login rate. The first logins pay for almost no compaction.
 const FIRST_LOGINS_TARGET: f64 = 0.65;
@@ -48,6 +48,8 @@ const READS_AFTER_LOGINS_TARGET: f64 = 0.5;
 const REPLAY_TARGET: Duration = Duration::from_millis(500);
 const MEMORY_TARGET_MIB: u64 = 400;
 const DISK_TARGET_MIB: u64 = 1_000;
+/// How long the compactions that the logins caused may take to release their files.
+const COMPACTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a restarted or new node may take to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -85,8 +87,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let (rates, failed_logins) = fill(&mut tenure, &fixture, arguments.tokens).await?;
     let full = measure(&mut tenure, &fixture).await?;
     let compared = read_comparison::run(&mut tenure, &fixture, dir).await?;
-    let active = tenure.node_index(TargetNode::Active).await?;
-    let settled_disk_mib = disk_usage(&tenure.cluster.node(active)?.data)? >> 20;
+    let settled_disk_mib = wait_for_settled_disk(&mut tenure).await?;
     let full_times = restarts::measure(&mut tenure).await?;
 
     let mut report = Report::default();
@@ -145,7 +146,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             DISK_TARGET_MIB + explosion::DISK_GROWTH_MIB,
         ),
         (
-            "Disk of the active node, after the reads",
+            "Disk of the active node, settled",
             [empty.disk_mib, settled_disk_mib],
             DISK_TARGET_MIB,
         ),
@@ -302,6 +303,23 @@ async fn measure(tenure: &mut Tenure, fixture: &Fixture) -> Outcome<Figures> {
         memory_mib,
         disk_mib,
     })
+}
+
+/// Gives compactions time to bring the active node's disk use within its target. Returns the last
+/// sample in MiB, whether or not they did.
+async fn wait_for_settled_disk(tenure: &mut Tenure) -> Outcome<u64> {
+    let active = tenure.node_index(TargetNode::Active).await?;
+    let data = &tenure.cluster.node(active)?.data;
+    let deadline = Instant::now() + COMPACTION_TIMEOUT;
+
+    loop {
+        let disk_mib = disk_usage(data)? >> 20;
+        if disk_mib <= DISK_TARGET_MIB || Instant::now() >= deadline {
+            return Ok(disk_mib);
+        }
+
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// Returns the bytes in use under `dir`. Snapshots are hard links, which `du` counts once.

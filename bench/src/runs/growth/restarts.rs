@@ -58,7 +58,11 @@ async fn shut_down_and_restart(tenure: &mut Tenure) -> Outcome<Duration> {
     let active = tenure.node_index(TargetNode::Active).await?;
     let process = tenure.cluster.node_mut(active)?.process()?;
     process.terminate();
-    process.wait_exit(WAIT_TIMEOUT)?;
+    let status = process.wait_exit(WAIT_TIMEOUT)?;
+    if !status.success() {
+        return Err(format!("the active node failed to shut down: {status}"));
+    }
+
     tenure.cluster.wait_active_except(&[active]).await?;
 
     restart(tenure, active).await
