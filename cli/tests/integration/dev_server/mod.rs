@@ -50,10 +50,13 @@ tenure kv put secret/app password=canary
 } >/dev/null
 "#;
 
-/// Returns the binary under test. A measurement selects a release build with `TENURE_TEST_BINARY`.
+/// Returns the binary under test. A measurement selects a release build with `TENURE_TEST_BINARY`,
+/// whose file must be named `tenure`.
 fn binary() -> PathBuf {
-    let selected = std::env::var_os("TENURE_TEST_BINARY");
-    selected.map_or_else(|| env!("CARGO_BIN_EXE_tenure").into(), PathBuf::from)
+    match std::env::var_os("TENURE_TEST_BINARY") {
+        Some(selected) => std::fs::canonicalize(selected).expect("TENURE_TEST_BINARY must exist"),
+        None => env!("CARGO_BIN_EXE_tenure").into(),
+    }
 }
 
 /// A dev server on a free loopback port. It is killed on drop.
