@@ -41,7 +41,8 @@ const READS_TARGET: f64 = 0.9;
 const HALFWAY_LOGINS_TARGET: f64 = 0.75;
 /// The least share of the first login rate. The first logins pay for almost no compaction.
 const FIRST_LOGINS_TARGET: f64 = 0.65;
-/// The least share of the first read rate right after the logins, whose compactions may still run.
+/// The least share of its later read rate that the full cluster should have right after the logins,
+/// whose compactions may still run. The first read rate is too old to compare: the machine drifts.
 const READS_AFTER_LOGINS_TARGET: f64 = 0.5;
 /// The time allowed for replaying the entries that a killed node had not flushed. Their size has a
 /// fixed bound, but the empty cluster has almost none.
@@ -114,25 +115,19 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         report.add_row(&[name, &empty, &full]);
     };
 
-    for (name, reads, share) in [
-        (
-            "kv reads per second, before and right after the logins",
-            [empty.reads_per_second, full.reads_per_second],
-            READS_AFTER_LOGINS_TARGET,
-        ),
-        (
-            "kv reads per second, two clusters in turns",
-            compared.each_ref().map(|sample| sample.rate),
-            READS_TARGET,
-        ),
-    ] {
-        row(
-            name,
-            reads.map(format_count),
-            &format!("{:.0}% of empty", share * 100.0),
-            reads[1] >= reads[0] * share,
-        );
-    }
+    let in_turns = compared.each_ref().map(|sample| sample.rate);
+    row(
+        "kv reads per second, before and right after the logins",
+        [empty.reads_per_second, full.reads_per_second].map(format_count),
+        &format!("{:.0}% of the next row", READS_AFTER_LOGINS_TARGET * 100.0),
+        full.reads_per_second >= in_turns[1] * READS_AFTER_LOGINS_TARGET,
+    );
+    row(
+        "kv reads per second, two clusters in turns",
+        in_turns.map(format_count),
+        &format!("{:.0}% of empty", READS_TARGET * 100.0),
+        in_turns[1] >= in_turns[0] * READS_TARGET,
+    );
 
     for (name, sizes, target) in [
         (
