@@ -54,7 +54,7 @@ tenure kv put secret/app password=canary
 /// whose file must be named `tenure`.
 fn binary() -> PathBuf {
     match std::env::var_os("TENURE_TEST_BINARY") {
-        Some(selected) => std::fs::canonicalize(selected).expect("TENURE_TEST_BINARY must exist"),
+        Some(selected) => std::fs::canonicalize(selected).unwrap(),
         None => env!("CARGO_BIN_EXE_tenure").into(),
     }
 }
