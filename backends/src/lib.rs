@@ -57,6 +57,7 @@ pub use framework::{
     https_server, intent, ldap,
     lockout::{LoginTracker, lock},
     mfa::MfaValidation,
+    mysql_url,
     names::CaseInsensitive,
     node_access::{NodeAccess, NodeResource},
     parameters::ParameterReader,

@@ -1,7 +1,11 @@
 //! Adapts database connections. The source does not return their addresses as they were written.
 
 use percent_encoding::percent_decode_str;
-use tenure_backends::postgres_url;
+use tenure_backends::{
+    mysql_url::Credentials,
+    postgres_url,
+    secrets::database::plugins::{Plugin, UrlSyntax},
+};
 
 use crate::{
     compare::{Fields, text},
@@ -11,33 +15,25 @@ use crate::{
     record::Record,
 };
 
-const PLUGINS: [&str; 5] = [
-    "mysql-aurora-database-plugin",
-    "mysql-database-plugin",
-    "mysql-legacy-database-plugin",
-    "mysql-rds-database-plugin",
-    "postgresql-database-plugin",
-];
 const USERNAME: &str = "{{username}}";
 const PASSWORD: &str = "{{password}}";
 
 pub(crate) fn connection(migration: &Migration, record: &mut Record) -> Result<bool> {
-    let plugin = text(&record.fields, "plugin_name").to_owned();
-    if !PLUGINS.contains(&plugin.as_str()) {
-        let problem = format!("Tenure does not support {plugin}.");
+    let name = text(&record.fields, "plugin_name");
+    let Some(plugin) = Plugin::find(name) else {
+        let problem = format!("Tenure does not support {name}.");
         migration.not_copied(
             &record.name,
             &problem,
             "Keep this connection and its roles on the source.",
         );
         return Ok(false);
-    }
+    };
 
-    let is_postgres = plugin.starts_with("postgresql");
     drop_credentials(&mut record.fields);
     record.normalize = drop_credentials;
 
-    let address = Address::convert(text(&record.fields, "connection_url"), is_postgres)?;
+    let address = Address::convert(text(&record.fields, "connection_url"), plugin.url_syntax)?;
     record
         .fields
         .insert("connection_url".into(), address.url.into());
@@ -64,10 +60,9 @@ pub(crate) fn connection(migration: &Migration, record: &mut Record) -> Result<b
     );
 
     let url = text(&record.fields, "connection_url");
-    let tls_settings: &[&str] = if is_postgres {
-        &["sslmode=disable", "sslmode=verify-"]
-    } else {
-        &["tls="]
+    let tls_settings: &[&str] = match plugin.url_syntax {
+        UrlSyntax::Postgres => &["sslmode=disable", "sslmode=verify-"],
+        UrlSyntax::Mysql => &["tls="],
     };
     if !tls_settings.iter().any(|setting| url.contains(setting)) {
         migration.differs(
@@ -102,12 +97,11 @@ struct Address {
 
 impl Address {
     /// Converts the source's `connection_url`. Errors do not quote it, since it can hold a password.
-    fn convert(returned: &str, is_postgres: bool) -> Result<Self> {
+    fn convert(returned: &str, syntax: UrlSyntax) -> Result<Self> {
         let url = decode(returned);
-        let converted = if is_postgres {
-            Self::postgres(&url)
-        } else {
-            Some(Self::mysql(&url))
+        let converted = match syntax {
+            UrlSyntax::Postgres => Self::postgres(&url),
+            UrlSyntax::Mysql => Some(Self::mysql(&url)),
         };
         // Tenure, as a source, hides a literal password together with other parts.
         let is_complete =
@@ -129,20 +123,19 @@ impl Address {
 
     /// Converts `user:password@tcp(host)/name?options`.
     fn mysql(url: &str) -> Self {
-        let server = url.rsplit_once('/').map_or(url, |(server, _)| server);
-        let parts = server
-            .rfind('@')
-            .and_then(|at| url.split_at_checked(at))
-            .and_then(|(login, rest)| Some((login.split_once(':')?, rest)));
-        match parts {
-            Some(((user, password), rest)) if !password.contains(PASSWORD) => {
-                let (template, user) = split_user(user);
-                Self {
-                    url: format!("{template}:{PASSWORD}{rest}"),
-                    user,
-                }
-            }
-            _ => Self::unchanged(url),
+        let Credentials {
+            user,
+            password,
+            rest,
+        } = Credentials::from_url(url);
+        if password.is_none_or(|password| password.contains(PASSWORD)) {
+            return Self::unchanged(url);
+        }
+
+        let (template, user) = split_user(user);
+        Self {
+            url: format!("{template}:{PASSWORD}@{rest}"),
+            user,
         }
     }
 
@@ -236,30 +229,31 @@ mod tests {
     fn addresses_keep_everything_but_a_literal_password() {
         // Each row has the driver, the string as Vault returns it, the copy and the literal user.
         let rows = r"
-            postgres | postgresql://{{username}}:{{password}}@db/app | = |
-            postgres | postgresql://db:5432/app?user={{username}}@srv&password={{password}} | = |
-            postgres | postgresql://bob:{{password}}@db/app | = |
-            postgres | host=::1 user={{username}} options=100%41 | = |
-            postgres | host=db%20user=%7B%7Busername%7D%7D%20password=%7B%7Bpassword%7D%7D | host=db user={{username}} password={{password}} |
-            postgres | host=/run%20user=bob%20password=%27a%20b%27%20options=%27-c%20a%27 | host=/run user={{username}} password={{password}} options='-c a' | bob
-            postgres | host=db%20password=a?x#y%20dbname=app | host=db password={{password}} dbname=app |
-            postgres | postgresql://a%40b:xxxxx@db/app | postgresql://{{username}}:{{password}}@db/app | a@b
-            postgres | postgresql://{{username}}:sec@db/app | postgresql://{{username}}:{{password}}@db/app |
-            postgres | postgres://bob:xxxxx@db:1/app?application_name=a@b | user={{username}} password={{password}} host=db port=1 dbname=app application_name=a@b | bob
-            postgres | postgres://db:1/app?user=a@b&password=sec | host=db port=1 dbname=app user={{username}} password={{password}} | a@b
+            postgresql | postgresql://{{username}}:{{password}}@db/app | = |
+            postgresql | postgresql://db:5432/app?user={{username}}@srv&password={{password}} | = |
+            postgresql | postgresql://bob:{{password}}@db/app | = |
+            postgresql | host=::1 user={{username}} options=100%41 | = |
+            postgresql | host=db%20user=%7B%7Busername%7D%7D%20password=%7B%7Bpassword%7D%7D | host=db user={{username}} password={{password}} |
+            postgresql | host=/run%20user=bob%20password=%27a%20b%27%20options=%27-c%20a%27 | host=/run user={{username}} password={{password}} options='-c a' | bob
+            postgresql | host=db%20password=a?x#y%20dbname=app | host=db password={{password}} dbname=app |
+            postgresql | postgresql://a%40b:xxxxx@db/app | postgresql://{{username}}:{{password}}@db/app | a@b
+            postgresql | postgresql://{{username}}:sec@db/app | postgresql://{{username}}:{{password}}@db/app |
+            postgresql | postgres://bob:xxxxx@db:1/app?application_name=a@b | user={{username}} password={{password}} host=db port=1 dbname=app application_name=a@b | bob
+            postgresql | postgres://db:1/app?user=a@b&password=sec | host=db port=1 dbname=app user={{username}} password={{password}} | a@b
             mysql | root:p@ss@tcp(db:3306)/ | {{username}}:{{password}}@tcp(db:3306)/ | root
             mysql | a%40:sec@tcp(db)/app?x=a@b | {{username}}:{{password}}@tcp(db)/app?x=a@b | a%40
             mysql | tcp(db:3306)/app?x=a@b | = |
             mysql | %7B%7Busername%7D%7D@tcp%28db%29/?loc=a%2Fb | {{username}}@tcp(db)/?loc=a%2Fb |";
         for row in rows.trim().lines() {
             let cells: Vec<_> = row.split('|').map(str::trim).collect();
-            let found = Address::convert(cells[1], cells[0] == "postgres").unwrap();
+            let plugin = Plugin::find(&format!("{}-database-plugin", cells[0])).unwrap();
+            let found = Address::convert(cells[1], plugin.url_syntax).unwrap();
             let expected = if cells[2] == "=" { cells[1] } else { cells[2] };
             assert_eq!(found.url, expected);
             assert_eq!(found.user.unwrap_or_default(), cells[3], "{row}");
         }
         for url in ["***", "postgresql://***@db/app", "postgresql://db:port/app"] {
-            assert!(Address::convert(url, true).is_err(), "{url}");
+            assert!(Address::convert(url, UrlSyntax::Postgres).is_err(), "{url}");
         }
     }
 }

@@ -25,6 +25,7 @@ pub(crate) mod join;
 pub mod ldap;
 pub(crate) mod lockout;
 pub(crate) mod mfa;
+pub mod mysql_url;
 pub(crate) mod name_template;
 pub(crate) mod names;
 pub(crate) mod node_access;

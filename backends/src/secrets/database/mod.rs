@@ -4,7 +4,7 @@ mod change;
 mod connection;
 mod credential_config;
 mod issued_user;
-pub(crate) mod plugins;
+pub mod plugins;
 mod role;
 mod rotation;
 mod settings;

@@ -16,6 +16,7 @@ use rustls::{
     RootCertStore,
     pki_types::{CertificateDer, pem::PemObject},
 };
+use tenure_backends::mysql_url::Address;
 use tenure_backends::{NodeAccess, NodeResource, database::DatabaseServer};
 use tenure_tls::without_byte_order_marks;
 use tokio::{
@@ -26,7 +27,7 @@ use tokio::{
 use zeroize::Zeroizing;
 
 use super::{
-    dsn::{Address, Dsn, TlsMode},
+    dsn::{Dsn, TlsMode},
     session::{Session, SessionError, code},
 };
 use crate::effects::{client_certificate, https::is_allowed_address, session_pool::TIMED_OUT};

@@ -1,17 +1,15 @@
-//! Parses a `connection_url` in the format of Go's MySQL driver, which Vault uses:
-//! `[user[:password]@][protocol[(address)]]/[database][?name=value&...]`.
+//! Interprets a `connection_url`: its placeholders, and the parameters of Go's MySQL driver.
 //!
 //! No error quotes the URL, because it may contain a password.
 
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
+use tenure_backends::mysql_url::{self, Address};
 use tenure_core::types::duration;
 
 use crate::limits::DATABASE_CONNECT_MS_MAX;
 
-const FORMAT: &str = "expected {{username}}:{{password}}@tcp(host:3306)/";
-const DEFAULT_PORT: u16 = 3306;
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// Options of Go's driver that concern only its API or its tuning. Statements are always sent as
@@ -36,18 +34,6 @@ const PARAMETERS_WITHOUT_EFFECT: &[&str] = &[
     "tinyInt1IsBool",
     "writeTimeout",
 ];
-
-/// Where the server listens.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Address {
-    Tcp {
-        host: String,
-        port: u16,
-    },
-    /// A TCP port without a host, which means the node itself.
-    DefaultHost(u16),
-    Unix(String),
-}
 
 /// The value of the `tls` parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,29 +61,15 @@ pub(crate) struct Dsn<'a> {
 
 impl<'a> Dsn<'a> {
     pub fn parse(url: &'a str) -> Result<Self, String> {
-        let url = url.trim();
-        if url.starts_with("mysql://") || url.starts_with("mariadb://") || url.starts_with("jdbc:")
-        {
-            return Err(format!("the URL must not have a scheme; {FORMAT}"));
-        }
-
-        // The password and a socket's path may contain `/`, and the password also `@`.
-        let (server, rest) = url
-            .rsplit_once('/')
-            .ok_or_else(|| format!("the URL has no / after the address; {FORMAT}"))?;
-        let (credentials, address) = server.rsplit_once('@').unwrap_or(("", server));
-        let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
-        let or_placeholder = |text: &'a str, placeholder| match text {
-            "" => placeholder,
-            text => text,
-        };
-        let (database, parameters) = rest.split_once('?').unwrap_or((rest, ""));
+        let url = mysql_url::parse(url)?;
+        let user = Some(url.credentials.user).filter(|user| !user.is_empty());
+        let password = url.credentials.password.filter(|text| !text.is_empty());
 
         let mut dsn = Self {
-            user: or_placeholder(user, "{{username}}"),
-            password: or_placeholder(password, "{{password}}"),
-            address: parse_address(address)?,
-            database: Some(decode(database)?).filter(|name| !name.is_empty()),
+            user: user.unwrap_or("{{username}}"),
+            password: password.unwrap_or("{{password}}"),
+            address: url.address,
+            database: Some(decode(url.database)?).filter(|name| !name.is_empty()),
             tls: TlsMode::Verify,
             timeout: Duration::from_millis(DATABASE_CONNECT_MS_MAX),
             allows_cleartext_passwords: false,
@@ -105,7 +77,8 @@ impl<'a> Dsn<'a> {
         };
 
         // Go's driver skips a parameter without `=`. Writing such a URL returns a warning.
-        for (name, value) in parameters
+        for (name, value) in url
+            .parameters
             .split('&')
             .filter_map(|text| text.split_once('='))
         {
@@ -153,46 +126,6 @@ impl<'a> Dsn<'a> {
     }
 }
 
-fn parse_address(text: &str) -> Result<Address, String> {
-    let invalid =
-        || format!("the URL's address is invalid; {FORMAT}, with any / in a parameter as %2F");
-
-    let (protocol, address) = match text.split_once('(') {
-        Some((protocol, rest)) => (protocol, rest.strip_suffix(')').ok_or_else(invalid)?),
-        None => (text, ""),
-    };
-    let (host, port) = match (protocol, address) {
-        ("unix", "") => return Ok(Address::Unix("/tmp/mysql.sock".to_owned())),
-        ("unix", path) => return Ok(Address::Unix(path.to_owned())),
-        ("" | "tcp" | "tcp4" | "tcp6", address) => match address.strip_prefix('[') {
-            Some(rest) => match rest.split_once(']').ok_or_else(invalid)? {
-                (host, "") => (host, None),
-                (host, port) => (host, Some(port.strip_prefix(':').ok_or_else(invalid)?)),
-            },
-            None => match address.split_once(':') {
-                Some((host, port)) if !port.contains(':') => (host, Some(port)),
-                // A name without a port, or an IPv6 address without brackets.
-                _ => (address, None),
-            },
-        },
-        _ => return Err(invalid()),
-    };
-
-    if host.contains(',') || address.contains(',') {
-        return Err("the URL must name only one host".to_owned());
-    }
-    let port = port.map_or(Ok(DEFAULT_PORT), str::parse);
-    let port = port.map_err(|_| "the URL's port is invalid")?;
-    if host.is_empty() {
-        return Ok(Address::DefaultHost(port));
-    }
-
-    Ok(Address::Tcp {
-        host: host.to_owned(),
-        port,
-    })
-}
-
 fn decode(text: &str) -> Result<String, String> {
     let decoded = percent_decode_str(text).decode_utf8();
     Ok(decoded
@@ -218,27 +151,6 @@ fn parse_bool(value: &str) -> Result<bool, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn addresses_follow_the_go_driver() {
-        let tcp = |host: &str, port| Address::Tcp {
-            host: host.to_owned(),
-            port,
-        };
-        for (url, expected) in [
-            ("u:p@tcp(db:3307)/", tcp("db", 3307)),
-            ("u:p@tcp(db)/shop\n", tcp("db", 3306)),
-            ("u:p@(db:1)/", tcp("db", 1)),
-            ("tcp([fd00::1]:1)/", tcp("fd00::1", 1)),
-            ("tcp([::1])/", tcp("::1", 3306)),
-            ("tcp(::1)/", tcp("::1", 3306)),
-            ("u@tcp(:3307)/", Address::DefaultHost(3307)),
-            ("u:p@/shop", Address::DefaultHost(3306)),
-            ("u@unix(/run/s)/", Address::Unix("/run/s".to_owned())),
-        ] {
-            assert_eq!(Dsn::parse(url).unwrap().address, expected, "{url}");
-        }
-    }
 
     #[test]
     fn credentials_are_taken_literally() {

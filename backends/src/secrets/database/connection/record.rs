@@ -1,10 +1,7 @@
 //! The settings of a connection. [`crate::declare`] explains the syntax of `record!`.
 
 use serde_json::{Value, json};
-use tenure_core::{
-    cluster_version::{self, ClusterVersion},
-    request_error::RequestError,
-};
+use tenure_core::{cluster_version, request_error::RequestError};
 
 use crate::{
     Comparison, Content,
@@ -123,8 +120,8 @@ pub(super) fn parse_plugin(request: &Request<'_>, field: &Field) -> Parsed<Strin
         None => Ok(None),
         Some(name) if name == plugins::DEFAULT.name => Ok(Some(String::new())),
         Some(name) => {
-            // An older node ignores the stored name, and would use the default plugin.
-            cluster_version::require(request.context.view, ClusterVersion::V3, "this plugin_name")?;
+            let version = Plugin::named(&name).available_since;
+            cluster_version::require(request.context.view, version, "this plugin_name")?;
             Ok(Some(name))
         }
     }

@@ -4,6 +4,8 @@
 mod mysql;
 mod postgres;
 
+use tenure_core::types::ClusterVersion;
+
 use crate::NodeResource;
 
 /// Register a new type of database here.
@@ -37,12 +39,25 @@ const UNKNOWN: &Plugin = &Plugin {
     ..postgres::PLUGIN
 };
 
+/// The format of a `connection_url`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UrlSyntax {
+    /// See [`crate::postgres_url`].
+    Postgres,
+    /// See [`crate::mysql_url`].
+    Mysql,
+}
+
 /// A type of database.
-pub(crate) struct Plugin {
+pub struct Plugin {
     /// The `plugin_name`.
     pub name: &'static str,
     /// The name of the driver. Several plugins can share one.
     pub driver: &'static str,
+    /// The cluster version from which every node has the plugin, and so can revoke its users.
+    pub available_since: ClusterVersion,
+    /// The format of the URL.
+    pub url_syntax: UrlSyntax,
     /// The plugin-specific connection fields that this plugin supports.
     pub specific_fields: &'static [&'static str],
     /// The default `username_template`.
@@ -69,25 +84,27 @@ pub(crate) struct Plugin {
 }
 
 impl Plugin {
-    /// Returns the plugin with this name, or the default if the name is empty.
-    pub fn named(name: &str) -> &'static Self {
+    /// Returns the plugin with this `plugin_name`, if this release has it.
+    pub fn find(name: &str) -> Option<&'static Self> {
+        PLUGINS.iter().find(|plugin| plugin.name == name)
+    }
+
+    /// Returns the plugin for a stored name, which is empty for the default.
+    pub(crate) fn named(name: &str) -> &'static Self {
         match name {
             "" => DEFAULT,
-            _ => PLUGINS
-                .iter()
-                .find(|plugin| plugin.name == name)
-                .unwrap_or(UNKNOWN),
+            _ => Self::find(name).unwrap_or(UNKNOWN),
         }
     }
 
     /// Returns whether a connection field applies to this plugin.
-    pub fn supports(&self, field: &str) -> bool {
+    pub(crate) fn supports(&self, field: &str) -> bool {
         let lists_field = |plugin: &Self| plugin.specific_fields.contains(&field);
         lists_field(self) || !PLUGINS.iter().any(lists_field)
     }
 
     /// Rejects a user name that is not safe to substitute into SQL statements.
-    pub fn check_username(&self, name: &str) -> Result<(), String> {
+    pub(crate) fn check_username(&self, name: &str) -> Result<(), String> {
         let bytes_max = self.username_bytes_max;
         let characters = self.unsafe_characters;
         let is_unsafe = |c: char| c.is_control() || characters.contains(c);

@@ -1,13 +1,20 @@
-//! MySQL and MariaDB: their rules for user names, and the parsing and redaction of their connection
-//! strings. A connection string has the form `user:password@tcp(host:port)/database?parameters`,
-//! and the password is not escaped.
+//! MySQL and MariaDB: their rules for user names, and the redaction and comparison of their
+//! connection strings.
 
-use super::Plugin;
-use crate::{NodeResource, database::MYSQL_PLUGIN};
+use tenure_core::types::ClusterVersion;
+
+use super::{Plugin, UrlSyntax};
+use crate::{
+    NodeResource,
+    database::MYSQL_PLUGIN,
+    mysql_url::{Address, Credentials, parse},
+};
 
 pub(super) const PLUGIN: Plugin = Plugin {
     name: MYSQL_PLUGIN,
     driver: MYSQL_PLUGIN,
+    available_since: ClusterVersion::V3,
+    url_syntax: UrlSyntax::Mysql,
     specific_fields: &["tls_certificate_key", "tls_server_name", "tls_skip_verify"],
     username_template: r#"{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 10) (.RoleName | truncate 10) (random 20) (unix_time) | truncate 32 }}"#,
     // MariaDB's limit. A server with a lower one rejects a longer name.
@@ -36,54 +43,61 @@ pub(super) const RDS: Plugin = Plugin {
     ..LEGACY
 };
 
-/// Returns the user, the password and the rest. If a parameter contains `@`, the password includes
-/// too much, which errs on the side of redaction.
-fn split(url: &str) -> (&str, &str, &str) {
-    let (credentials, rest) = url.trim().rsplit_once('@').unwrap_or(("", url));
-    let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
-    (user, password, rest)
+fn is_literal(password: Option<&str>) -> bool {
+    !matches!(password, None | Some("" | "{{password}}"))
 }
 
 fn redact(url: &str) -> String {
-    match split(url) {
-        _ if url.contains("password=") => "***".to_owned(),
-        (_, "" | "{{password}}", _) => url.to_owned(),
-        (user, _, rest) => format!("{user}:***@{rest}"),
+    const HIDDEN: &str = "***";
+    if url.contains("password=") {
+        return HIDDEN.to_owned();
     }
+
+    let Credentials {
+        user,
+        password,
+        rest,
+    } = Credentials::from_url(url);
+
+    // If the final `/` was forgotten, the end of the password can look like a database name, or
+    // like parameters after an empty address.
+    let is_ambiguous = parse(url).is_ok_and(|url| {
+        url.database.contains('@')
+            || matches!(url.address, Address::DefaultHost(_)) && rest.contains('@')
+    });
+    if is_ambiguous && password.is_some_and(|password| password != "{{password}}") {
+        return HIDDEN.to_owned();
+    }
+
+    if !is_literal(password) {
+        return url.to_owned();
+    }
+    format!("{user}:{HIDDEN}@{rest}")
 }
 
 fn has_literal_credentials(url: &str) -> bool {
-    let (user, password, _) = split(url);
-    !(user.is_empty() || user.contains("{{username}}")) || !matches!(password, "" | "{{password}}")
+    let Credentials { user, password, .. } = Credentials::from_url(url);
+    !(user.is_empty() || user.contains("{{username}}")) || is_literal(password)
 }
 
 fn url_warning(url: &str) -> Option<&'static str> {
-    let (_, parameters) = url.trim().rsplit_once('/')?.1.split_once('?')?;
-    let lacks_value = |parameter: &str| !parameter.is_empty() && !parameter.contains('=');
+    let mut parameters = parse(url).ok()?.parameters.split('&');
     parameters
-        .split('&')
-        .any(lacks_value)
+        .any(|parameter| !parameter.is_empty() && !parameter.contains('='))
         .then_some("a parameter without `=` is ignored")
 }
 
 fn node_resource(url: &str) -> Option<NodeResource> {
-    let (server, _) = url.trim().rsplit_once('/')?;
-    let (_, _, server) = split(server);
-    let (protocol, address) = server.split_once('(').unwrap_or((server, ""));
-    let address = address.trim_end_matches(')');
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-
-    match (protocol, host) {
-        ("unix", _) => Some(NodeResource::UnixSocket),
-        ("" | "tcp" | "tcp4" | "tcp6", "" | "[]") => Some(NodeResource::DefaultHost),
-        _ => None,
+    match parse(url).ok()?.address {
+        Address::Unix(_) => Some(NodeResource::UnixSocket),
+        Address::DefaultHost(_) => Some(NodeResource::DefaultHost),
+        Address::Tcp { .. } => None,
     }
 }
 
 /// Returns the address. Accounts belong to the server, so the database name does not matter.
 fn database_target(url: &str) -> String {
-    let server = url.rsplit_once('/').map_or(url, |(server, _)| server);
-    split(server).2.trim().replace(":3306)", ")")
+    parse(url).map_or_else(|_| url.to_owned(), |url| format!("{:?}", url.address))
 }
 
 #[cfg(test)]
@@ -95,7 +109,13 @@ mod tests {
         for (url, is_literal, redacted) in [
             ("{{username}}:{{password}}@tcp(h)/d?tls=false", false, None),
             ("{{username}}@azure:{{password}}@tcp(h)/", false, None),
+            ("{{username}}:{{password}}@tcp(h)/d?a=b:c@d", false, None),
+            ("{{username}}:{{password}}@tcp(h)/d@e", false, None),
             ("tcp(h:3306)/", false, None),
+            ("u:p@tcp(h)/?a=b@c", true, Some("u:***@tcp(h)/?a=b@c")),
+            ("u:p@/q@tcp(h)", true, Some("***")),
+            ("u:p@/q?x@tcp(h)", true, Some("***")),
+            ("u:@/q@tcp(h)", true, Some("***")),
             ("root:{{password}}@tcp(h)/", true, None),
             ("u:p@s/s:#@tcp(h)/d", true, Some("u:***@tcp(h)/d")),
             ("u:p/q@tcp(h)", true, Some("u:***@tcp(h)")),
