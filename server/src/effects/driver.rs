@@ -103,12 +103,10 @@ pub trait DatabaseDriver: Send + Sync {
     async fn check_name_is_free(
         &self,
         server: &DatabaseServer,
-        _name: &str,
-        _creation: &[String],
+        name: &str,
+        creation: &[String],
         deadline: Instant,
-    ) -> DatabaseOutcome {
-        self.log_in(server, deadline).await
-    }
+    ) -> DatabaseOutcome;
 
     /// Creates the user for a lease, provided that `is_in_time` returns true when the statements
     /// are sent. If the database can, stores a marker with the user that identifies the cluster and

@@ -19,6 +19,7 @@ pub(crate) mod mock_server;
 pub mod mysql;
 pub mod orphans;
 pub mod passwords;
+mod pooled_driver;
 pub mod postgres;
 pub mod registry;
 pub mod service_account;

@@ -37,10 +37,7 @@ impl Default for Drivers {
     fn default() -> Self {
         Self {
             // Register a new database driver here.
-            databases: vec![
-                Box::new(super::postgres::PostgresDriver::default()),
-                Box::new(super::mysql::MysqlDriver::default()),
-            ],
+            databases: vec![super::postgres::driver(), super::mysql::driver()],
             aws: AwsDriver::default(),
             ldap: LdapDriver::default(),
             documents: DocumentCache::default(),

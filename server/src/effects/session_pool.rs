@@ -10,7 +10,7 @@ use std::{
 use tenure_backends::database::DatabaseServer;
 use tenure_core::state::ConnectionKey;
 use tokio::{
-    sync::{Semaphore, SemaphorePermit},
+    sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout_at},
 };
 
@@ -34,6 +34,9 @@ pub(super) trait Poolable: Sized + Send {
         deadline: Instant,
     ) -> Result<Self, String>;
 
+    /// Releases the locks that the last operation left.
+    async fn release_locks(&mut self, _deadline: Instant) {}
+
     /// Returns whether the session may return to the pool.
     fn is_reusable(&self) -> bool;
 
@@ -48,7 +51,7 @@ pub(super) struct Pools<S: Poolable>(Mutex<BTreeMap<ConnectionKey, Arc<Pool<S>>>
 pub(super) struct Pool<S: Poolable> {
     server: DatabaseServer,
     pub cursor: S::Cursor,
-    permits: Semaphore,
+    permits: Arc<Semaphore>,
     /// Each session with the time at which it was released.
     idle: Mutex<Vec<(S, Instant)>>,
     outage: Mutex<Option<Outage>>,
@@ -63,9 +66,20 @@ struct Outage {
 }
 
 /// A session that is checked out of its pool.
-pub(super) struct PooledSession<'a, S> {
+pub(super) struct PooledSession<S: Poolable> {
     pub session: S,
-    _permit: SemaphorePermit<'a>,
+    pub pool: Arc<Pool<S>>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl<S: Poolable> PooledSession<S> {
+    /// Returns the session to its pool, or closes it if it is not reusable.
+    pub async fn check_in(mut self, deadline: Instant) {
+        self.session.release_locks(deadline).await;
+        if self.session.is_reusable() {
+            lock(&self.pool.idle).push((self.session, Instant::now()));
+        }
+    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -79,17 +93,39 @@ impl<S: Poolable> Default for Pools<S> {
 }
 
 impl<S: Poolable> Pools<S> {
+    /// Returns an idle session that still works, or else opens one.
+    pub async fn check_out(
+        &self,
+        server: &DatabaseServer,
+        deadline: Instant,
+    ) -> Result<PooledSession<S>, String> {
+        let pool = self.get(server);
+        let permit = timeout_at(deadline, Arc::clone(&pool.permits).acquire_owned())
+            .await
+            .map_err(|_| "timed out waiting for a free database connection".to_owned())?
+            .map_err(|_| "the connection pool is closed".to_owned())?;
+
+        let session = pool.find_or_open_session(deadline).await?;
+        Ok(PooledSession {
+            session,
+            pool,
+            _permit: permit,
+        })
+    }
+
     /// Returns a connection's pool. Creates one if the connection is new or its configuration has
     /// changed.
-    pub fn get(&self, server: &DatabaseServer) -> Arc<Pool<S>> {
+    fn get(&self, server: &DatabaseServer) -> Arc<Pool<S>> {
         let mut pools = lock(&self.0);
         if let Some(pool) = pools.get(&server.connection)
             && pool.server == *server
         {
             return Arc::clone(pool);
         }
+
+        let sessions_max = usize::try_from(server.connections_max).unwrap_or(1).max(1);
         let pool = Arc::new(Pool {
-            permits: Semaphore::new(usize::try_from(server.connections_max).unwrap_or(1).max(1)),
+            permits: Arc::new(Semaphore::new(sessions_max)),
             server: server.clone(),
             cursor: S::Cursor::default(),
             idle: Mutex::default(),
@@ -137,26 +173,13 @@ impl<S: Poolable> Pools<S> {
 }
 
 impl<S: Poolable> Pool<S> {
-    /// Returns an idle session that still works, or else opens one.
-    pub async fn check_out_session(
-        &self,
-        deadline: Instant,
-    ) -> Result<PooledSession<'_, S>, String> {
-        let permit = timeout_at(deadline, self.permits.acquire())
-            .await
-            .map_err(|_| "timed out waiting for a free database connection".to_owned())?
-            .map_err(|_| "the connection pool is closed".to_owned())?;
-        let check_out = |session| PooledSession {
-            session,
-            _permit: permit,
-        };
-
+    async fn find_or_open_session(&self, deadline: Instant) -> Result<S, String> {
         while let Some(mut session) = self.take_idle() {
             // The database may have disappeared or become read-only since the session was last
             // used.
             let check_deadline = Instant::now() + Duration::from_millis(DATABASE_CONNECT_MS_MAX);
             if session.is_ready(deadline.min(check_deadline)).await {
-                return Ok(check_out(session));
+                return Ok(session);
             }
             // The check timed out. Drop the other idle sessions, because each would take as long to
             // fail.
@@ -169,7 +192,7 @@ impl<S: Poolable> Pool<S> {
         match S::open(&self.server, &self.cursor, deadline).await {
             Ok(session) => {
                 *lock(&self.outage) = None;
-                Ok(check_out(session))
+                Ok(session)
             }
             Err(problem) => {
                 tracing::warn!(problem, "failed to connect to the database");
@@ -180,13 +203,6 @@ impl<S: Poolable> Pool<S> {
                 });
                 Err(problem)
             }
-        }
-    }
-
-    /// Returns a session to the pool, or closes it if it is not reusable.
-    pub fn release(&self, session: S) {
-        if session.is_reusable() {
-            lock(&self.idle).push((session, Instant::now()));
         }
     }
 

@@ -12,12 +12,12 @@ mod rotation;
 mod script;
 mod session;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use tenure_backends::database::{
     DatabaseOutcome, DatabaseServer, DatabaseUserRevocation, MYSQL_PLUGIN, Statements,
 };
-use tenure_core::{lease::credential::ChangeOutcome, state::ConnectionKey};
+use tenure_core::lease::credential::ChangeOutcome;
 use tokio::time::Instant;
 
 use self::{
@@ -27,58 +27,50 @@ use self::{
 };
 use super::{
     driver::{ClusterId, DatabaseDriver, IsInTime, MarkedUser, PasswordUpdate, UserMarker},
-    session_pool::{Pool, Poolable, PooledSession, Pools},
+    pooled_driver::{DatabaseSession, IncompleteRevocation, PooledDriver},
+    session_pool::Poolable,
 };
-use crate::limits::DATABASE_STATEMENT_MS_MAX;
 
 const TOO_LATE: &str = "timed out before the statements could run";
 
-/// The driver for MySQL and MariaDB.
-#[derive(Default)]
-pub struct MysqlDriver {
-    pools: Pools<Session>,
+/// Returns the driver for MySQL and MariaDB.
+pub(super) fn driver() -> Box<dyn DatabaseDriver> {
+    PooledDriver::<Session>::boxed()
 }
 
 fn outcome(result: Result<(), SessionError>) -> DatabaseOutcome {
     result.map_or_else(DatabaseOutcome::from, |()| DatabaseOutcome::Done)
 }
 
-/// Releases a session's lock, and returns the session to its pool.
-async fn check_in(pool: &Pool<Session>, mut pooled: PooledSession<'_, Session>, deadline: Instant) {
-    pooled.session.unlock(deadline).await;
-    pool.release(pooled.session);
-}
-
 #[tonic::async_trait]
-impl DatabaseDriver for MysqlDriver {
-    fn plugin_name(&self) -> &'static str {
-        MYSQL_PLUGIN
+impl DatabaseSession for Session {
+    const PLUGIN_NAME: &'static str = MYSQL_PLUGIN;
+    const HAS_EXPIRY_TIME: bool = false;
+    const DROPS_IN_BATCHES: bool = false;
+
+    async fn verify(server: &DatabaseServer, deadline: Instant) -> Result<Option<Self>, String> {
+        Self::open(server, &LoginCache::default(), deadline)
+            .await
+            .map(Some)
     }
 
-    async fn log_in(&self, server: &DatabaseServer, deadline: Instant) -> DatabaseOutcome {
-        let pool = self.pools.get(server);
-        let pooled = match pool.check_out_session(deadline).await {
-            Ok(pooled) => pooled,
-            Err(problem) => return DatabaseOutcome::Unreachable(problem),
-        };
-        check_in(&pool, pooled, deadline).await;
-        DatabaseOutcome::Done
-    }
-
-    async fn test_connection(&self, server: &DatabaseServer, deadline: Instant) -> DatabaseOutcome {
-        if let Err(problem) = Session::open(server, &LoginCache::default(), deadline).await {
-            return DatabaseOutcome::Unreachable(problem);
+    async fn accepts_password(
+        server: &DatabaseServer,
+        _cache: Option<&LoginCache>,
+        deadline: Instant,
+    ) -> Option<bool> {
+        match connect::open(server, &LoginCache::default(), deadline).await {
+            Ok(_) => Some(true),
+            Err(error) => error.is_one_of(&code::WRONG_PASSWORD).then_some(false),
         }
-        self.retry_now(&server.connection);
-        DatabaseOutcome::Done
     }
 
-    async fn check_admin(&self, server: &DatabaseServer, deadline: Instant) -> DatabaseOutcome {
-        let mut session = match Session::open(server, &LoginCache::default(), deadline).await {
-            Ok(session) => session,
-            Err(problem) => return DatabaseOutcome::Unreachable(problem),
-        };
-        match accounts::exists(&mut session, "tenure", "check.invalid", deadline).await {
+    async fn check_admin(
+        &mut self,
+        _server: &DatabaseServer,
+        deadline: Instant,
+    ) -> DatabaseOutcome {
+        match accounts::exists(self, "tenure", "check.invalid", deadline).await {
             Err(error) if error.is_one_of(&code::ACCESS_DENIED) => DatabaseOutcome::Refused(
                 "the admin needs the CREATE USER privilege to revoke the existing users".to_owned(),
             ),
@@ -87,153 +79,80 @@ impl DatabaseDriver for MysqlDriver {
     }
 
     async fn check_name_is_free(
-        &self,
-        server: &DatabaseServer,
+        &mut self,
         name: &str,
         creation: &[String],
         deadline: Instant,
     ) -> DatabaseOutcome {
-        let pool = self.pools.get(server);
-        let mut pooled = match pool.check_out_session(deadline).await {
-            Ok(pooled) => pooled,
-            Err(problem) => return DatabaseOutcome::Unreachable(problem),
-        };
-        let hosts = CreatedHosts::from_statements(creation, &pooled.session);
-        let result =
-            creation::check_name_is_free(&mut pooled.session, name, &hosts, deadline).await;
-        check_in(&pool, pooled, deadline).await;
-        outcome(result)
+        let hosts = CreatedHosts::from_statements(creation, self);
+        outcome(creation::check_name_is_free(self, name, &hosts, deadline).await)
     }
 
     async fn create_user(
-        &self,
-        server: &DatabaseServer,
+        &mut self,
+        (server, _): (&DatabaseServer, &LoginCache),
         user: &Statements,
-        UserMarker { cluster, .. }: UserMarker<'_>,
+        marker: UserMarker<'_>,
         is_in_time: IsInTime<'_>,
         deadline: Instant,
     ) -> (DatabaseOutcome, ChangeOutcome) {
-        let pool = self.pools.get(server);
-        let mut pooled = match pool.check_out_session(deadline).await {
-            Ok(pooled) => pooled,
-            Err(problem) => {
-                return (
-                    DatabaseOutcome::Unreachable(problem),
-                    ChangeOutcome::NoEffect,
-                );
-            }
-        };
-        let session = &mut pooled.session;
-        let result = creation::create(session, (server, user), cluster, is_in_time, deadline).await;
-        check_in(&pool, pooled, deadline).await;
-        result
+        creation::create(self, (server, user), marker.cluster, is_in_time, deadline).await
     }
 
     async fn renew_user(
-        &self,
+        &mut self,
         server: &DatabaseServer,
         user: &Statements,
         deadline: Instant,
     ) -> DatabaseOutcome {
-        // An account has no expiry time to extend.
-        if user.templates.is_empty() {
-            return DatabaseOutcome::Done;
-        }
-        let pool = self.pools.get(server);
-        let mut pooled = match pool.check_out_session(deadline).await {
-            Ok(pooled) => pooled,
-            Err(problem) => return DatabaseOutcome::Unreachable(problem),
-        };
-        let session = &mut pooled.session;
-        let mut result = session
+        match self
             .lock_user((server, &user.name), IfLocked::Fail, deadline)
-            .await;
-        if result.is_ok() {
-            result = script::run_all(session, user, deadline).await;
+            .await
+        {
+            Ok(()) => outcome(script::run_all(self, user, deadline).await),
+            Err(error) => error.into(),
         }
-        check_in(&pool, pooled, deadline).await;
-        outcome(result)
     }
 
     async fn drop_users(
-        &self,
+        &mut self,
         server: &DatabaseServer,
         users: &[DatabaseUserRevocation],
-    ) -> Result<Vec<Option<String>>, String> {
-        let pool = self.pools.get(server);
-        let statement_timeout = Duration::from_millis(DATABASE_STATEMENT_MS_MAX);
-        let stop_at = Instant::now() + 2 * statement_timeout;
-
-        let mut results = Vec::with_capacity(users.len());
+        deadline: Instant,
+    ) -> Result<Option<IncompleteRevocation>, String> {
         for user in users {
-            // One statement timeout to wait for the lock, and two for the work.
-            let deadline = Instant::now() + 3 * statement_timeout;
-            let mut pooled = match pool.check_out_session(deadline).await {
-                Ok(pooled) => pooled,
-                Err(problem) if results.is_empty() => return Err(problem),
-                Err(_) => break,
-            };
-
-            let result = revocation::revoke(&mut pooled.session, server, user, deadline).await;
-            match result {
-                Ok(()) => check_in(&pool, pooled, deadline).await,
-                // Close the session. The failure may be a missing privilege, and if an operator
-                // grants it, only new sessions get it.
-                Err(_) => drop(pooled),
-            }
-            results.push(result.err().map(SessionError::into_message));
-
-            if Instant::now() >= stop_at {
-                break;
+            if let Err(error) = revocation::revoke(self, server, user, deadline).await {
+                self.may_lack_privileges = true;
+                return Ok(Some(IncompleteRevocation {
+                    problem: error.into_message(),
+                    is_committed: false,
+                }));
             }
         }
 
-        Ok(results)
+        Ok(None)
     }
 
     async fn set_password(
-        &self,
+        &mut self,
         server: &DatabaseServer,
         update: Option<PasswordUpdate<'_>>,
         is_in_time: IsInTime<'_>,
         deadline: Instant,
     ) -> (DatabaseOutcome, ChangeOutcome) {
-        let pool = self.pools.get(server);
-        let mut pooled = match pool.check_out_session(deadline).await {
-            Ok(pooled) => pooled,
-            Err(problem) => {
-                return (
-                    DatabaseOutcome::Unreachable(problem),
-                    ChangeOutcome::NoEffect,
-                );
-            }
-        };
-        let session = &mut pooled.session;
-        let result = rotation::set_password(session, (server, update), is_in_time, deadline).await;
-        check_in(&pool, pooled, deadline).await;
-        result
-    }
-
-    async fn accepts_password(&self, server: &DatabaseServer, deadline: Instant) -> Option<bool> {
-        match connect::open(server, &LoginCache::default(), deadline).await {
-            Ok(_) => Some(true),
-            Err(error) => error.is_one_of(&code::WRONG_PASSWORD).then_some(false),
-        }
+        rotation::set_password(self, (server, update), is_in_time, deadline).await
     }
 
     async fn list_users(
-        &self,
+        &mut self,
         server: &DatabaseServer,
         cluster: Option<ClusterId>,
         after: &str,
         deadline: Instant,
     ) -> Result<Vec<MarkedUser>, String> {
-        let pool = self.pools.get(server);
-        let mut pooled = pool.check_out_session(deadline).await?;
-        let accounts = marker::list(&mut pooled.session, (cluster, &server.connection), deadline);
-        // After a failure the session is closed, as in `drop_users`.
-        let accounts = accounts.await.map_err(SessionError::into_message)?;
-        check_in(&pool, pooled, deadline).await;
+        let accounts = marker::list(self, (cluster, &server.connection), deadline).await;
+        self.may_lack_privileges = accounts.is_err();
+        let accounts = accounts.map_err(SessionError::into_message)?;
 
         let mut users = BTreeMap::<_, Vec<_>>::new();
         for (name, host) in accounts
@@ -249,21 +168,5 @@ impl DatabaseDriver for MysqlDriver {
             hosts,
         });
         Ok(users.collect())
-    }
-
-    fn reset(&self, connection: &ConnectionKey) {
-        self.pools.remove(connection);
-    }
-
-    fn retry_now(&self, connection: &ConnectionKey) {
-        self.pools.retry_now(connection);
-    }
-
-    fn sweep(&self) {
-        self.pools.sweep();
-    }
-
-    fn close(&self) {
-        self.pools.clear();
     }
 }

@@ -134,6 +134,9 @@ pub(super) struct Session {
     lock: Option<String>,
     /// Whether an operator's statements have run. They can change the session's state in any way.
     pub has_custom_state: bool,
+    /// Whether an operation failed, perhaps for a missing privilege. If an operator grants it, only
+    /// new sessions get it.
+    pub may_lack_privileges: bool,
     /// Whether a backslash starts an escape sequence in a string, which depends on `sql_mode`.
     pub has_backslash_escapes: bool,
     /// Whether the server is MariaDB rather than MySQL.
@@ -160,6 +163,7 @@ impl Session {
             is_broken: false,
             lock: None,
             has_custom_state: false,
+            may_lack_privileges: false,
             has_backslash_escapes: true,
             is_mariadb: false,
         }
@@ -265,15 +269,6 @@ impl Session {
         }
     }
 
-    /// Releases the session's lock, if any. If that fails, closing the session releases it.
-    pub async fn unlock(&mut self, deadline: Instant) {
-        let Some(name) = &self.lock else { return };
-        let release = format!("DO RELEASE_LOCK('{name}')");
-        if self.run(&release, deadline).await.is_ok() {
-            self.lock = None;
-        }
-    }
-
     /// Tells the server to close another session. Amazon RDS and Azure withhold the privilege for
     /// `KILL`, and offer stored procedures instead.
     pub async fn kill(&mut self, id: u64, deadline: Instant) -> Result<(), SessionError> {
@@ -307,8 +302,20 @@ impl Poolable for Session {
             .map_err(SessionError::into_message)
     }
 
+    /// If this fails, closing the session releases the lock.
+    async fn release_locks(&mut self, deadline: Instant) {
+        let Some(name) = &self.lock else { return };
+        let release = format!("DO RELEASE_LOCK('{name}')");
+        if self.run(&release, deadline).await.is_ok() {
+            self.lock = None;
+        }
+    }
+
     fn is_reusable(&self) -> bool {
-        !self.is_broken && !self.has_custom_state && self.lock.is_none()
+        !self.is_broken
+            && !self.has_custom_state
+            && !self.may_lack_privileges
+            && self.lock.is_none()
     }
 
     async fn is_ready(&mut self, deadline: Instant) -> bool {

@@ -13,6 +13,7 @@ use super::{
     revocation,
     session::{Session, SessionError},
 };
+use crate::effects::pooled_driver::IncompleteRevocation;
 
 /// Drops the new user `name` and returns an error if the admin can no longer log in.
 pub(super) async fn check_new_user(
@@ -49,7 +50,7 @@ pub(super) async fn check_new_user(
     };
     let outcome = match revocation::revoke(session, &[user], deadline).await {
         Ok(None) => "the user was dropped".to_owned(),
-        Ok(Some(revocation::IncompleteRevocation { problem, .. })) | Err(problem) => {
+        Ok(Some(IncompleteRevocation { problem, .. })) | Err(problem) => {
             format!("drop the user {name:?} as a superuser ({problem})")
         }
     };

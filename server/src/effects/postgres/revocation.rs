@@ -17,6 +17,7 @@ use super::{
     statements::fill_user_name,
     transaction_control::without_commit,
 };
+use crate::effects::pooled_driver::IncompleteRevocation;
 use crate::limits::{
     DATABASE_DISABLE_LOGIN_MS_MAX, DATABASE_SESSION_EXIT_MS_MAX, DATABASE_SESSION_EXIT_POLL_MS,
     DATABASE_STATEMENT_MS_MAX, DATABASE_TABLE_WAIT_MS_MAX,
@@ -29,13 +30,6 @@ const COMMIT_GUARD: &str = "tenure_commit_guard";
 const LOGIN_WAIT_MS: u64 = 1_000;
 /// How many process IDs an error lists.
 const LISTED_SESSIONS_MAX: usize = 8;
-
-/// Why some users are not revoked.
-pub(super) struct IncompleteRevocation {
-    pub problem: String,
-    /// Whether the users may have been dropped, so that only their sessions remain.
-    pub is_committed: bool,
-}
 
 /// Revokes users together. Returns `None` if all of them are revoked.
 ///

@@ -212,7 +212,7 @@ impl Session {
     /// Creates a user, unless `is_in_time` returns false. Stores `marker`, which identifies the
     /// user's cluster, connection and lease, in its role comment. `is_plain` specifies that the
     /// statements are a [plain creation](super::plain_creation).
-    pub async fn create_user(
+    pub async fn run_creation(
         &mut self,
         (user, marker): (&Statements, &str),
         is_plain: bool,

@@ -3,7 +3,7 @@
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::{TestResult, run};
+use crate::TestResult;
 
 /// Waits until a database session is running a slow statement for Tenure, and returns its ID.
 pub(super) async fn wait_for_slow_statement(database: &impl TestDatabase) -> TestResult<String> {
@@ -25,13 +25,7 @@ fn ensure_statement_finished(database: &impl TestDatabase, session: &str) -> Tes
 
 /// Fails if a credential is recorded as delivered after its caller has disconnected, or is returned
 /// although its lease was revoked in the meantime.
-#[test]
-#[ignore = "system: other programs"]
-fn abandoned_request_leaves_no_user() {
-    run(check_abandoned_request_leaves_no_user::<Postgres>);
-}
-
-pub(super) async fn check_abandoned_request_leaves_no_user<D: TestDatabase>(
+pub(super) async fn abandoned_request_leaves_no_user<D: TestDatabase>(
     scenario: &Scenario,
 ) -> TestResult {
     let (cluster, database, mut http) = with_stable_server::<D>(scenario, ("1h", "1h")).await?;
@@ -66,13 +60,7 @@ pub(super) async fn check_abandoned_request_leaves_no_user<D: TestDatabase>(
 }
 
 /// Fails if removing a lease does not queue its credential for revocation.
-#[test]
-#[ignore = "system: other programs"]
-fn late_creation_never_takes_effect() {
-    run(check_late_creation_never_takes_effect::<Postgres>);
-}
-
-pub(super) async fn check_late_creation_never_takes_effect<D: TestDatabase>(
+pub(super) async fn late_creation_never_takes_effect<D: TestDatabase>(
     scenario: &Scenario,
 ) -> TestResult {
     let (mut cluster, database, _http) = with_server::<D>(scenario, ("1h", "1h")).await?;
@@ -118,15 +106,7 @@ async fn ensure_fails(call: JoinHandle<TestResult<HttpResponse>>) -> TestResult 
     Ok(())
 }
 
-#[test]
-#[ignore = "system: other programs"]
-fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
-    run(check_a_request_that_is_repeated_over_a_failover_leaves_one_user::<Postgres>);
-}
-
-pub(super) async fn check_a_request_that_is_repeated_over_a_failover_leaves_one_user<
-    D: TestDatabase,
->(
+pub(super) async fn a_request_that_is_repeated_over_a_failover_leaves_one_user<D: TestDatabase>(
     scenario: &Scenario,
 ) -> TestResult {
     let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;
@@ -168,13 +148,7 @@ pub(super) async fn check_a_request_that_is_repeated_over_a_failover_leaves_one_
 }
 
 /// Fails if an unmount does not wait for users that are being created.
-#[test]
-#[ignore = "system: other programs"]
-fn unmount_revokes_a_user_that_is_being_created() {
-    run(check_unmount_revokes_a_user_that_is_being_created::<Postgres>);
-}
-
-pub(super) async fn check_unmount_revokes_a_user_that_is_being_created<D: TestDatabase>(
+pub(super) async fn unmount_revokes_a_user_that_is_being_created<D: TestDatabase>(
     scenario: &Scenario,
 ) -> TestResult {
     let (mut cluster, database, mut http) = with_stable_server::<D>(scenario, ("1h", "1h")).await?;
@@ -187,13 +161,7 @@ pub(super) async fn check_unmount_revokes_a_user_that_is_being_created<D: TestDa
     Ok(())
 }
 
-#[test]
-#[ignore = "system: other programs"]
-fn interrupted_renewal_leaves_no_user() {
-    run(check_interrupted_renewal_leaves_no_user::<Postgres>);
-}
-
-pub(super) async fn check_interrupted_renewal_leaves_no_user<D: TestDatabase>(
+pub(super) async fn interrupted_renewal_leaves_no_user<D: TestDatabase>(
     scenario: &Scenario,
 ) -> TestResult {
     let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;
@@ -230,13 +198,7 @@ pub(super) async fn check_interrupted_renewal_leaves_no_user<D: TestDatabase>(
     Ok(())
 }
 
-#[test]
-#[ignore = "system: other programs"]
-fn interrupted_revocation_is_finished_after_failover() {
-    run(check_interrupted_revocation_is_finished_after_failover::<Postgres>);
-}
-
-pub(super) async fn check_interrupted_revocation_is_finished_after_failover<D: TestDatabase>(
+pub(super) async fn interrupted_revocation_is_finished_after_failover<D: TestDatabase>(
     scenario: &Scenario,
 ) -> TestResult {
     let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;

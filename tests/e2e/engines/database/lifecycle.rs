@@ -121,47 +121,6 @@ fn revoking_an_entity_drops_the_users_of_its_service_and_batch_tokens() {
     });
 }
 
-/// Fails if users in an unavailable database are treated as revoked.
-#[test]
-#[ignore = "system: other programs"]
-fn users_are_revoked_after_a_database_outage() {
-    run(async |scenario| {
-        // No lease may expire before the database is down, even on a busy machine.
-        let (_cluster, mut database, mut http) =
-            with_single_server::<Postgres>(scenario, ("12s", "1h")).await?;
-        for _ in 0..10 {
-            http.request("GET", "db/creds/app", "").await?.must_be(200)?;
-        }
-        let response = http.request("GET", "db/creds/app", "").await?.must_be(200)?;
-        let lease = json!({"lease_id": User::from_response(&response)?.lease}).to_string();
-        let all_expired = Instant::now() + Duration::from_secs(13);
-        database.stop()?;
-        scenario.log("the database is down");
-        // No user can be created, and leases that await revocation stay visible.
-        http.request("GET", "db/creds/app", "").await?.must_be(503)?;
-        let rejected = http.request("POST", "sys/leases/revoke", &lease).await?.must_be(400)?;
-        // The lease is revoked despite the error, and an agent needs to know that.
-        ensure!(rejected.head.contains("x-tenure-applied: maybe"), "{}", rejected.head);
-        let reply = http.request("POST", "sys/leases/lookup", &lease).await?.must_be(200)?;
-        ensure!(reply.json()["data"]["ttl"] == 0, "{reply:?}");
-        http.request("POST", "sys/leases/renew", &lease).await?.must_be(400)?;
-        wait_until("all leases are still counted and listed", DB_TIMEOUT, async || {
-            let counted =
-                http.request("GET", "sys/leases/count?prefix=db", "").await?.must_be(200)?;
-            let listed = http.request("LIST", "sys/leases/lookup/db/creds/app", "").await?;
-            let keys = listed.json()["data"]["keys"].as_array().map_or(0, Vec::len);
-            ensure!(counted.json()["data"]["lease_count"] == 11 && keys == 11, "{counted:?}");
-            Ok(())
-        })
-        .await?;
-        tokio::time::sleep_until(all_expired.into()).await;
-        database.resume()?;
-        scenario.log("the database is back");
-        wait_for_no_users(&database).await?;
-        wait_for_no_leases(&mut http).await
-    });
-}
-
 #[test]
 #[ignore = "system: other programs"]
 fn database_outage_does_not_block_other_databases() {

@@ -1,6 +1,9 @@
 //! Dynamic users in a real PostgreSQL. No user outlives its lease or appears after it, whatever is
 //! interrupted.
 
+#[macro_use]
+mod contract;
+
 mod admin;
 mod backlog;
 mod bulk_cleanup;
@@ -13,6 +16,7 @@ mod mysql;
 mod namespaces;
 mod orphan_search;
 mod ownership;
+mod postgres;
 mod providers;
 mod recovered_secret;
 mod regions;

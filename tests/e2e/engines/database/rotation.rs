@@ -2,7 +2,7 @@
 //! interrupted.
 
 use super::{interrupted::wait_for_slow_statement, *};
-use crate::{TestResult, run};
+use crate::TestResult;
 
 const ROTATE_ROOT_PATH: &str = "db/rotate-root/pg";
 
@@ -18,15 +18,7 @@ async fn wait_for_status(http: &mut Http, (method, path): (&str, &str), status: 
 }
 
 /// After an interrupted rotation, Tenure must try both the old and the new password.
-#[test]
-#[ignore = "system: other programs"]
-fn no_admin_password_is_lost() {
-    run(check_no_admin_password_is_lost::<Postgres>);
-}
-
-pub(super) async fn check_no_admin_password_is_lost<D: TestDatabase>(
-    scenario: &Scenario,
-) -> TestResult {
+pub(super) async fn no_admin_password_is_lost<D: TestDatabase>(scenario: &Scenario) -> TestResult {
     let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;
     http.request("POST", ROTATE_ROOT_PATH, "").await?.must_be(204)?;
     ensure!(!database.can_log_in("admin", "admin-pw"), "the old password still works");
@@ -74,13 +66,7 @@ pub(super) async fn check_no_admin_password_is_lost<D: TestDatabase>(
 
 /// Fails if a retried rotation generates a new password instead of reusing the one that it already
 /// sent to the database.
-#[test]
-#[ignore = "system: other programs"]
-fn static_role_password_rotates_periodically() {
-    run(check_static_role_password_rotates_periodically::<Postgres>);
-}
-
-pub(super) async fn check_static_role_password_rotates_periodically<D: TestDatabase>(
+pub(super) async fn static_role_password_rotates_periodically<D: TestDatabase>(
     scenario: &Scenario,
 ) -> TestResult {
     let (mut cluster, database, mut http) = with_server::<D>(scenario, ("1h", "1h")).await?;

@@ -2,8 +2,8 @@
 //! `make suite S=mysql-8`. Starting a server takes seconds, so each test runs several checks.
 
 mod connections;
+mod contract;
 mod guide;
-mod interrupted;
 mod passwords;
 mod restored;
 mod users;

@@ -1,8 +1,10 @@
-//! Runs the tests of interruptions against MariaDB.
+//! Runs the driver's contract against MariaDB.
 
 use super::*;
 use crate::TestResult;
-use crate::engines::database::{interrupted, rotation, server::TestDatabase};
+use crate::engines::database::server::TestDatabase;
+
+contract_tests!(Mysql);
 
 /// A single session cannot be paused from outside, so the stored procedure `pause` keeps waiting
 /// while this condition holds. The tests use the global variable for nothing else.
@@ -42,6 +44,14 @@ impl TestDatabase for Mysql {
         database.sql(SETUP_SQL)?;
         database.sql(&PROCEDURES.replace("STALLED", STALLED))?;
         Ok(database)
+    }
+
+    fn stop(&mut self) -> TestResult {
+        Ok(Mysql::stop(self)?)
+    }
+
+    fn resume(&mut self) -> TestResult {
+        Ok(Mysql::resume(self)?)
     }
 
     fn connection(&self) -> Value {
@@ -88,54 +98,6 @@ impl TestDatabase for Mysql {
     }
 }
 
-#[test]
-#[ignore = "system: other programs"]
-fn abandoned_request_leaves_no_user() {
-    run(interrupted::check_abandoned_request_leaves_no_user::<Mysql>);
-}
-
-#[test]
-#[ignore = "system: other programs"]
-fn late_creation_never_takes_effect() {
-    run(interrupted::check_late_creation_never_takes_effect::<Mysql>);
-}
-
-#[test]
-#[ignore = "system: other programs"]
-fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
-    run(interrupted::check_a_request_that_is_repeated_over_a_failover_leaves_one_user::<Mysql>);
-}
-
-#[test]
-#[ignore = "system: other programs"]
-fn unmount_revokes_a_user_that_is_being_created() {
-    run(interrupted::check_unmount_revokes_a_user_that_is_being_created::<Mysql>);
-}
-
-#[test]
-#[ignore = "system: other programs"]
-fn interrupted_renewal_leaves_no_user() {
-    run(interrupted::check_interrupted_renewal_leaves_no_user::<Mysql>);
-}
-
-#[test]
-#[ignore = "system: other programs"]
-fn interrupted_revocation_is_finished_after_failover() {
-    run(interrupted::check_interrupted_revocation_is_finished_after_failover::<Mysql>);
-}
-
-#[test]
-#[ignore = "system: other programs"]
-fn no_admin_password_is_lost() {
-    run(rotation::check_no_admin_password_is_lost::<Mysql>);
-}
-
-#[test]
-#[ignore = "system: other programs"]
-fn static_role_password_rotates_periodically() {
-    run(rotation::check_static_role_password_rotates_periodically::<Mysql>);
-}
-
 /// A session that never finishes must not delay the revocation forever, nor create an account
 /// later.
 #[test]
@@ -152,20 +114,5 @@ fn a_stalled_creation_is_killed() {
         ensure!(database.sql(running)? == "0", "the statement is still running");
         ensure!(database.users()?.is_empty(), "the user has outlived its lease");
         Ok(())
-    });
-}
-
-#[test]
-#[ignore = "system: other programs"]
-fn users_are_revoked_after_a_database_outage() {
-    run(async |scenario| {
-        let mut db = Fixture::start(scenario).await?;
-        let user = db.issue("app").await?;
-        db.database.stop()?;
-        db.http.request("GET", "db/creds/app", "").await?.must_be(503)?;
-        expect_error(db.revoke(&user).await?, "have not been removed")?;
-        db.database.resume()?;
-        wait_for_no_leases(&mut db.http).await?;
-        db.expect_hosts(&user.name, "")
     });
 }
