@@ -33,7 +33,7 @@ pub use dispatch::{
     locked_users::{LockedUser, ManageLockedUsers, locked_users, unlock_user},
     login_result::{FailedLogin, LoginUser, MfaRequirement, PlannedLogin},
     names::find_name,
-    namespaces::{check_namespace, runs_in_closing_namespace},
+    namespaces::runs_in_closing_namespace,
     periodic::{periodic_backends, run_periodic},
     rehearsal::{Rehearsal, Rehearsed},
     renewal::{RenewedLogin, renew_login},
@@ -45,7 +45,8 @@ pub use dispatch::{
 pub use framework::{
     aws, backend,
     backend::{
-        Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, RawBody, Reply, Verb,
+        Adapter, AliasName, Backend, Endpoint, EndpointAuth, Login, LoginSupport, Migration,
+        MountKind, RawBody, Reply, Verb,
     },
     comparison::Comparison,
     database, declare, document,
@@ -71,4 +72,6 @@ use framework::{
     aws_unsupported, errors, expiring, join, mfa, name_template, records, request, secret_bytes,
     values, watch,
 };
-pub use registry::{ALL, check_cluster_version, check_mount, has_case_insensitive_aliases};
+pub use registry::{
+    ALL, check_cluster_version, check_mount, check_namespace, has_case_insensitive_aliases,
+};

@@ -7,7 +7,7 @@ use tenure_core::{mount::mount_for_path, random, request_error::RequestError, ty
 
 use crate::{
     Comparison,
-    backend::{Backend, Endpoint, MountKind, Reply, Verb},
+    backend::{Availability, Backend, Endpoint, Migration, MountKind, Reply, Verb},
     fields::{Field, FieldKind},
     request::Request,
     resource::Configuration,
@@ -30,12 +30,13 @@ const SCOPE: Field = Field::new(
 pub static BACKEND: Backend = Backend::new(
     "plugin-reload",
     MountKind::Secrets,
+    Availability::AllNamespaces,
+    Migration::BuiltIn,
     "Accepts Vault's request to reload plugins, which some tools send after they change a \
      setting. This backend is always mounted at sys/plugins/reload.",
     ENDPOINTS,
 )
-.with_configuration(Configuration::excluding(&["*"]))
-.built_in();
+.with_configuration(Configuration::excluding(&["*"]));
 
 const ENDPOINTS: &[Endpoint] = &[Endpoint {
     fields: &[MOUNTS, PLUGIN, SCOPE],

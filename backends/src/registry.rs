@@ -7,13 +7,14 @@ use tenure_core::{
     cluster_version,
     request_error::RequestError,
     state::{MountRecord, View},
+    types::Namespace,
 };
 
 use crate::{
     auth,
-    framework::backend::{Backend, LoginSupport, MountKind},
+    errors::UNSUPPORTED,
+    framework::backend::{Availability, Backend, LoginSupport, MountKind},
     identity, password_policy, plugin_reload, secrets,
-    watch::WatchSupport,
 };
 
 /// All backends. Register a new backend here.
@@ -57,23 +58,20 @@ impl Backend {
         backends_named(mount.kind(), &mount.backend)
             .find(|backend| backend.version.is_none_or(|supported| supported == version))
     }
-}
 
-/// The backends whose secrets can be watched.
-static WATCHABLE: &[(&Backend, &WatchSupport)] = &[
-    (&secrets::kv::V1, &secrets::kv::V1_WATCH),
-    (&secrets::kv::V2, &secrets::kv::V2_WATCH),
-    (&secrets::database::BACKEND, &secrets::database::WATCH),
-];
+    /// Returns the backend of a type that can be mounted, or `None` if this release does not know
+    /// the type. If it has several versions, returns the first.
+    pub fn find(kind: MountKind, name: &str) -> Option<&'static Self> {
+        backends_named(kind, name).find(|backend| !backend.is_built_in())
+    }
 
-impl WatchSupport {
-    /// Returns how the mount's secrets are watched, or `None` if they cannot be.
-    pub(crate) fn for_mount(mount: &MountRecord) -> Option<&'static Self> {
-        let backend = Backend::for_mount(mount)?;
-        WATCHABLE
-            .iter()
-            .find(|(one, _)| std::ptr::eq(*one, backend))
-            .map(|(_, support)| *support)
+    pub(crate) fn check_namespace(&self, namespace: &Namespace) -> Result<(), RequestError> {
+        if namespace.is_root() || self.availability == Availability::AllNamespaces {
+            return Ok(());
+        }
+
+        let message = format!("{} is available only in the root namespace", self.name);
+        Err(UNSUPPORTED.with_message(message))
     }
 }
 
@@ -81,6 +79,12 @@ impl LoginSupport {
     /// Returns the mount's login behaviour, or `None` if it does not support logins.
     pub fn for_mount(mount: &MountRecord) -> Option<&'static Self> {
         Backend::for_mount(mount)?.logins.as_ref()
+    }
+
+    /// Returns the login behaviour of a type of auth method, or `None` if this release does not
+    /// know the type. The token store is not a backend.
+    pub fn for_type(name: &str) -> Option<&'static Self> {
+        Backend::find(MountKind::Auth, name)?.logins.as_ref()
     }
 }
 
@@ -94,7 +98,7 @@ pub fn check_mount(
     options: &BTreeMap<String, String>,
 ) -> Result<(), RequestError> {
     let versions: Vec<_> = backends_named(kind, name)
-        .filter(|backend| !backend.built_in)
+        .filter(|backend| !backend.is_built_in())
         .map(|backend| backend.version)
         .collect();
     if versions.is_empty() {
@@ -127,7 +131,7 @@ fn unknown_type_error(kind: MountKind) -> RequestError {
 
     let mut available: Vec<_> = ALL
         .iter()
-        .filter(|backend| backend.kind == kind && !backend.built_in)
+        .filter(|backend| backend.kind == kind && !backend.is_built_in())
         .map(|backend| backend.name)
         .collect();
     available.sort_unstable();
@@ -150,6 +154,18 @@ pub fn check_cluster_version(
         cluster_version::require(view, backend.min_cluster_version, backend.name)?;
     }
     Ok(())
+}
+
+/// Checks that a backend of this type can be mounted in `namespace`.
+///
+/// # Errors
+/// Fails if the backend is available only in the root namespace.
+pub fn check_namespace(
+    namespace: &Namespace,
+    kind: MountKind,
+    name: &str,
+) -> Result<(), RequestError> {
+    backends_named(kind, name).try_for_each(|backend| backend.check_namespace(namespace))
 }
 
 /// Returns the default of `case_insensitive_aliases` for a new mount of this type.

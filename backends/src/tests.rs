@@ -53,7 +53,7 @@ fn mount_in(mut cluster: TestCluster, backend: &'static Backend) -> (TestCluster
         _ if backend.name == "tools" => return (cluster, TOOLS.to_owned()),
         _ if backend.name == "plugin-reload" => return (cluster, PLUGIN_RELOAD.to_owned()),
         _ if backend.name == "login-mfa" => return (cluster, LOGIN_MFA.to_owned()),
-        _ if backend.built_in => return (cluster, backend.name.to_owned()),
+        _ if backend.is_built_in() => return (cluster, backend.name.to_owned()),
         MountKind::Secrets => "m/n".to_owned(),
         MountKind::Auth => "auth/m".to_owned(),
     };
@@ -408,7 +408,7 @@ fn malformed_body_is_rejected() {
 fn unmounting_leaves_nothing() {
     for backend in ALL {
         let (mut cluster, mount_path) = cluster_with(backend);
-        if backend.built_in {
+        if backend.is_built_in() {
             continue;
         }
         let root = cluster.root.clone();

@@ -150,7 +150,7 @@ fn index(shared: &mut SharedRows) -> String {
     let mut groups: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for backend in ALL {
         let group = match backend.kind {
-            _ if backend.built_in => "Always mounted",
+            _ if backend.is_built_in() => "Always mounted",
             MountKind::Secrets => "Secrets engines",
             MountKind::Auth => "Auth methods",
         };

@@ -1,12 +1,12 @@
 //! Lists what each type of mount contains, and copies it.
 
 use serde_json::{Value, json};
-use tenure_backends::{MountKind, resource::Resource};
+use tenure_backends::{Adapter, AliasName, Backend, Migration as Method, Verb, resource::Resource};
 
 use crate::{
     database, dependencies,
     error::{Error, Result},
-    fields::{self, Adapter},
+    fields::{self, Adapt},
     kv, ldap, leftovers,
     migration::Migration,
     mounts::Mount,
@@ -33,10 +33,15 @@ struct Contents<'a> {
 
 pub(crate) async fn copy(migration: &Migration, mount: &Mount) {
     let contents = Contents { migration, mount };
-    if mount.is_auth() {
-        contents.copy_auth_method().await
-    } else {
-        contents.copy_engine().await
+
+    match mount.declaration() {
+        Some(backend) => match backend.migration {
+            Method::Resources => contents.copy_resources(backend).await,
+            Method::Adapted(adapter) => contents.copy_adapted(adapter).await,
+            Method::BuiltIn => {}
+        },
+        // Of the mounts that are copied, only the token store has no backend.
+        None => contents.roles("roles/", fields::token_role).await,
     }
 }
 
@@ -67,28 +72,53 @@ pub(crate) async fn copy_kv_config(migration: &Migration, mount: &Mount) {
 }
 
 impl Contents<'_> {
-    async fn copy_engine(&self) {
+    /// Copies the resources of a backend that needs no code here.
+    async fn copy_resources(&self, backend: &Backend) {
+        for resource in backend.resources() {
+            let path = match resource.parent() {
+                Some(parent) => format!("{parent}/"),
+                None => resource.path.to_owned(),
+            };
+
+            match resource.parent() {
+                Some(_) => self.roles(&path, fields::role).await,
+                None => self.settings(&path, None, fields::unchanged).await,
+            }
+
+            let write = backend.endpoint_at(Verb::Write, resource.path);
+            let fields = write.iter().flat_map(|write| write.fields);
+            for field in fields.filter(|field| field.write_only && !field.public) {
+                self.migration.not_copied(
+                    &format!("{}{path}", self.mount.path),
+                    &format!("{} cannot be read.", field.name),
+                    "If it is set on the source, write it to Tenure.",
+                );
+            }
+        }
+    }
+
+    async fn copy_adapted(&self, adapter: Adapter) {
         let migration = self.migration;
         let mount = self.mount;
-        match mount.backend.as_str() {
-            "kv" => {
+        match adapter {
+            Adapter::Kv => {
                 if mount.is_versioned {
                     copy_kv_config(migration, mount).await;
                 }
                 kv::copy(migration, mount).await;
             }
-            "transit" => {
+            Adapter::Transit => {
                 self.settings("config/keys", Some(json!({})), fields::unchanged)
                     .await;
                 transit::copy(migration, mount).await;
             }
-            "database" => {
+            Adapter::Database => {
                 self.each(Kind::Settings, "config/", database::connection)
                     .await;
                 self.roles("roles/", fields::unchanged).await;
                 self.report("static-roles/", STATIC_ROLES).await;
             }
-            "aws" => {
+            Adapter::AwsEngine => {
                 self.settings("config/root", None, fields::aws_config).await;
                 self.settings("config/lease", None, fields::unchanged).await;
                 self.roles("roles/", fields::unchanged).await;
@@ -98,19 +128,48 @@ impl Contents<'_> {
                 );
                 self.report("static-roles/", finding).await;
             }
-            "pki" => self.copy_pki().await,
-            "ssh" => {
+            Adapter::Pki => self.copy_pki().await,
+            Adapter::Ssh => {
                 self.roles("roles/", ssh::role).await;
                 ssh::report_ca(migration, mount).await;
             }
-            "totp" => {
+            Adapter::Totp => {
                 let finding = (
                     "The seed of a TOTP key cannot be read.",
                     "Import the key from its original URL, or enroll the user again.",
                 );
                 self.report("keys/", finding).await;
             }
-            _ => {}
+            Adapter::Userpass => self.roles("users/", fields::user).await,
+            Adapter::AppRole => self.copy_approles().await,
+            Adapter::KubernetesAuth => {
+                self.login_settings(fields::kubernetes_config).await;
+                self.roles("role/", fields::kubernetes_role).await;
+            }
+            Adapter::Github => self.copy_github().await,
+            Adapter::Ldap => self.copy_ldap().await,
+            Adapter::AwsAuth => {
+                // Its server ID header restricts logins, so roles must not exist without it.
+                self.settings("config/client", None, fields::aws_config)
+                    .await;
+                self.require("config/client");
+                self.each(Kind::Settings, "config/sts/", fields::aws_sts)
+                    .await;
+                self.roles("role/", fields::aws_role).await;
+            }
+            Adapter::Jwt => {
+                self.login_settings(fields::jwt_config).await;
+                self.roles("role/", fields::jwt_role).await;
+            }
+            Adapter::Cert => {
+                self.settings("config", Some(json!({})), fields::unchanged)
+                    .await;
+                self.require("config");
+                let name = format!("{}certs", self.mount.path);
+                self.migration.step(&name, self.require_crls()).await;
+                self.require("certs");
+                self.roles("certs/", fields::role).await;
+            }
         }
     }
 
@@ -156,46 +215,9 @@ impl Contents<'_> {
         }
     }
 
-    async fn copy_auth_method(&self) {
-        match self.mount.backend.as_str() {
-            "token" => self.roles("roles/", fields::token_role).await,
-            "userpass" => self.roles("users/", fields::user).await,
-            "approle" => self.copy_approles().await,
-            "kubernetes" => {
-                self.login_settings(fields::kubernetes_config).await;
-                self.roles("role/", fields::kubernetes_role).await;
-            }
-            "github" => self.copy_github().await,
-            "ldap" => self.copy_ldap().await,
-            "aws" => {
-                // Its server ID header restricts logins, so roles must not exist without it.
-                self.settings("config/client", None, fields::aws_config)
-                    .await;
-                self.require("config/client");
-                self.each(Kind::Settings, "config/sts/", fields::aws_sts)
-                    .await;
-                self.roles("role/", fields::aws_role).await;
-            }
-            "jwt" => {
-                self.login_settings(fields::jwt_config).await;
-                self.roles("role/", fields::jwt_role).await;
-            }
-            "cert" => {
-                self.settings("config", Some(json!({})), fields::unchanged)
-                    .await;
-                self.require("config");
-                let name = format!("{}certs", self.mount.path);
-                self.migration.step(&name, self.require_crls()).await;
-                self.require("certs");
-                self.roles("certs/", fields::role).await;
-            }
-            _ => {}
-        }
-    }
-
     /// Copies a `config` without which nobody can log in. If that fails and Tenure has another
     /// one, the roles are withheld.
-    async fn login_settings(&self, adapt: Adapter) {
+    async fn login_settings(&self, adapt: Adapt) {
         let migration = self.migration;
         let path = format!("{}config", self.mount.path);
         self.settings("config", None, adapt).await;
@@ -226,7 +248,7 @@ impl Contents<'_> {
     }
 
     /// Copies a `config` that admits users, unless a mapping in one of `directories` has failed.
-    async fn settings_after(&self, directories: &[&str], adapt: Adapter) {
+    async fn settings_after(&self, directories: &[&str], adapt: Adapt) {
         let migration = self.migration;
         let mount = self.mount;
         let mapping = directories
@@ -256,16 +278,25 @@ impl Contents<'_> {
     /// Makes a role depend on its mount and its policies, and chooses how to withdraw it.
     fn guard_role(&self, record: &mut Record) {
         record.blocker = dependencies::for_role(self.migration, self.mount, &record.fields);
-        record.withdrawal = match self.mount.backend.as_str() {
-            "github" if record.fields.contains_key("value") => Withdrawal::Keep,
-            "ldap" if record.fields.contains_key("policies") => Withdrawal::Keep,
-            "github" | "ldap" | "userpass" => {
-                Withdrawal::Disable(json!({ "token_bound_cidrs": [NO_CLIENT] }))
-            }
-            "approle" => Withdrawal::Disable(
+
+        let Some(logins) = self.mount.logins() else {
+            record.withdrawal = Withdrawal::Delete;
+            return;
+        };
+
+        let is_mapping = ["value", "policies"]
+            .iter()
+            .any(|name| record.fields.contains_key(*name));
+        let no_logins = json!({ "token_bound_cidrs": [NO_CLIENT] });
+        record.withdrawal = match logins.alias_name {
+            _ if logins.admits_without_role && is_mapping => Withdrawal::Keep,
+            _ if logins.admits_without_role => Withdrawal::Disable(no_logins),
+            // Deleting these would also delete their passwords or secret IDs.
+            AliasName::StoredUser => Withdrawal::Disable(no_logins),
+            AliasName::RoleId => Withdrawal::Disable(
                 json!({ "secret_id_bound_cidrs": [NO_CLIENT], "token_bound_cidrs": [NO_CLIENT] }),
             ),
-            _ => Withdrawal::Delete,
+            AliasName::External => Withdrawal::Delete,
         };
     }
 
@@ -334,16 +365,9 @@ impl Contents<'_> {
 
     /// Returns Tenure's declaration of the object at a path, or of the objects in a directory.
     fn resource(&self, path: &str) -> Option<Resource> {
-        let kind = if self.mount.is_auth() {
-            MountKind::Auth
-        } else {
-            MountKind::Secrets
-        };
-
-        tenure_backends::ALL
-            .iter()
-            .filter(|backend| backend.kind == kind && backend.name == self.mount.backend)
-            .flat_map(|backend| backend.resources())
+        self.mount
+            .declaration()?
+            .resources()
             .find(|resource| match path.strip_suffix('/') {
                 Some(directory) => resource.parent() == Some(directory),
                 None => resource.path == path,
@@ -351,7 +375,7 @@ impl Contents<'_> {
     }
 
     /// Copies the settings at a path, if the source has them. `defaults` are those of [`Record`].
-    async fn settings(&self, path: &str, defaults: Option<Value>, adapt: Adapter) {
+    async fn settings(&self, path: &str, defaults: Option<Value>, adapt: Adapt) {
         let migration = self.migration;
         let resource = self.resource(path);
         let path = format!("{}{path}", self.mount.path);
@@ -370,12 +394,12 @@ impl Contents<'_> {
         migration.copy(Kind::Settings, &path, copy).await;
     }
 
-    async fn roles(&self, directory: &str, adapt: Adapter) {
+    async fn roles(&self, directory: &str, adapt: Adapt) {
         self.each(Kind::Roles, directory, adapt).await;
     }
 
     /// Copies each object in a directory.
-    async fn each(&self, kind: Kind, directory: &str, adapt: Adapter) {
+    async fn each(&self, kind: Kind, directory: &str, adapt: Adapt) {
         let migration = self.migration;
         let resource = self.resource(directory);
         let directory = format!("{}{directory}", self.mount.path);

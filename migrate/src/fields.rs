@@ -16,7 +16,7 @@ use crate::{
 const GOOGLE_KEY_SET: &str = "gsuite_service_account_set";
 
 /// Adapts a record and reports what differs. Returns whether to copy it.
-pub(crate) type Adapter = fn(&Migration, &mut Record) -> Result<bool>;
+pub(crate) type Adapt = fn(&Migration, &mut Record) -> Result<bool>;
 
 pub(crate) fn unchanged(_: &Migration, _: &mut Record) -> Result<bool> {
     Ok(true)

@@ -7,7 +7,7 @@ use crate::{
     compare::{is_set, text},
     dependencies,
     error::Result,
-    fields::{self, Adapter, rewrite_template},
+    fields::{self, Adapt, rewrite_template},
     migration::Migration,
     record::Record,
     report::{Kind, Outcome},
@@ -23,7 +23,7 @@ pub(crate) async fn copy(migration: &Migration) {
     if let Some(Some(_)) = migration.step(CONFIG, migration.source.read(CONFIG)).await {
         copy_one(migration, Kind::Settings, CONFIG, config).await;
     }
-    let directories: [(Kind, &str, Adapter); 2] =
+    let directories: [(Kind, &str, Adapt); 2] =
         [(Kind::Settings, KEYS, key), (Kind::Roles, ROLES, role)];
     for (kind, directory, adapt) in directories {
         let names = migration.walk(directory, directory).await;
@@ -35,7 +35,7 @@ pub(crate) async fn copy(migration: &Migration) {
 }
 
 /// Copies an object, unless `adapt` finds that it has the values that every server starts with.
-async fn copy_one(migration: &Migration, kind: Kind, path: &str, adapt: Adapter) {
+async fn copy_one(migration: &Migration, kind: Kind, path: &str, adapt: Adapt) {
     let read = async {
         let mut record = Record::at(path, migration.source.fields(path).await?);
         Ok(adapt(migration, &mut record)?.then_some(record))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use tenure_backends::has_case_insensitive_aliases;
+use tenure_backends::{AliasName, Backend, LoginSupport, MountKind, has_case_insensitive_aliases};
 use tenure_core::types::limits::MOUNT_DESCRIPTION_BYTES_MAX;
 
 use crate::{
@@ -20,19 +20,6 @@ use crate::{
 
 /// The step that lists the mounts. Its name is not a path, so that `-exclude` cannot skip it.
 pub(crate) const LIST_STEP: &str = "The list of mounts";
-/// The types of mounts whose contents are copied.
-const ENGINES: [&str; 7] = ["aws", "database", "kv", "pki", "ssh", "totp", "transit"];
-const AUTH_METHODS: [&str; 9] = [
-    "approle",
-    "aws",
-    "cert",
-    "github",
-    "jwt",
-    "kubernetes",
-    "ldap",
-    "token",
-    "userpass",
-];
 /// The engines that every server has, and that cannot be mounted.
 const BUILT_IN_ENGINES: [&str; 4] = ["agent_registry", "cubbyhole", "identity", "system"];
 /// Tenure's setting for matching aliases in any case, as Vault and OpenBao always do.
@@ -119,16 +106,35 @@ impl Mount {
         self.path.starts_with("auth/")
     }
 
+    /// Returns Tenure's backend for it, or `None` for the token store and for an unknown type.
+    pub fn declaration(&self) -> Option<&'static Backend> {
+        let kind = if self.is_auth() {
+            MountKind::Auth
+        } else {
+            MountKind::Secrets
+        };
+        Backend::find(kind, &self.backend)
+    }
+
+    /// Returns how its logins work, if it is an auth method that Tenure knows.
+    pub fn logins(&self) -> Option<&'static LoginSupport> {
+        self.declaration()?.logins.as_ref()
+    }
+
+    /// Returns the source of its aliases' names, if it is an auth method that Tenure knows.
+    pub fn alias_name(&self) -> Option<AliasName> {
+        self.declaration()?.alias_name()
+    }
+
+    pub fn is_token_store(&self) -> bool {
+        self.is_auth() && self.backend == "token"
+    }
+
     /// Returns the path that creates and describes the mount.
     pub fn api_path(&self) -> String {
         let prefix = if self.is_auth() { "sys" } else { "sys/mounts" };
         format!("{prefix}/{}", self.path.trim_end_matches('/'))
     }
-}
-
-/// Returns whether Tenure has an auth method of this type with a login endpoint.
-pub(crate) fn is_login_type(name: &str) -> bool {
-    name == "oidc" || name != "token" && AUTH_METHODS.contains(&name)
 }
 
 /// Returns the source's and Tenure's mounts in a table, with `prefix` before their paths.
@@ -281,15 +287,13 @@ pub(crate) async fn create(
     mount: &Mount,
     existing: Option<&Mount>,
 ) -> Result<Outcome> {
-    let supported: &[&str] = if mount.is_auth() {
-        &AUTH_METHODS
-    } else {
-        &ENGINES
-    };
-    if !supported.contains(&mount.backend.as_str()) {
+    if mount.declaration().is_none() && !mount.is_token_store() {
         migration.not_copied(
             &mount.path,
-            &format!("Tenure does not support the type {}.", mount.backend),
+            &format!(
+                "Tenure does not support the type {}: it is unknown to this release.",
+                mount.backend
+            ),
             "Keep it on the source, or move its clients to a supported type.",
         );
         return Ok(Outcome::Skipped);

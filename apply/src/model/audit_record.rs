@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 use serde::{Deserialize, Serialize, Serializer, de::IgnoredAny};
 use serde_json::value::RawValue;
+use tenure_backends::{ALL, Backend};
 use tenure_core::types::{TokenId, UnixMillis, namespace};
 
 use crate::error::printable;
@@ -195,12 +196,30 @@ impl RequestPart {
         Some(fields.get(name).copied()?.get().trim_matches('"'))
     }
 
+    /// Returns the backends that have the mount's type.
+    fn backends(&self) -> impl Iterator<Item = &'static Backend> {
+        ALL.iter()
+            .copied()
+            .filter(|backend| backend.name == self.mount_type)
+    }
+
+    fn relative_path(&self) -> &str {
+        self.path
+            .strip_prefix(&self.mount_point)
+            .unwrap_or_default()
+    }
+
+    /// Returns whether a write to this path issues a credential or uses a key.
+    pub fn has_issuing_path(&self) -> bool {
+        self.path == "sys/wrapping/unwrap"
+            || self
+                .backends()
+                .any(|backend| backend.is_issuing_write(self.relative_path()))
+    }
+
     /// Returns the first segment after the mount, and the rest of the path.
     pub fn route(&self) -> (&str, &str) {
-        let path = self
-            .path
-            .strip_prefix(&self.mount_point)
-            .unwrap_or_default();
+        let path = self.relative_path();
         path.split_once('/').unwrap_or((path, ""))
     }
 
@@ -215,7 +234,7 @@ impl RequestPart {
 
     pub fn is_directory_watch(&self) -> bool {
         self.is_list()
-            && matches!(self.mount_type.as_str(), "kv" | "database")
+            && self.backends().any(Backend::is_watchable)
             && self.parameter("prefix").is_some()
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
+use tenure_backends::AliasName;
 use tenure_backends::fields::{Field, FieldKind};
 use tenure_core::hcl::Item;
 
@@ -257,9 +258,9 @@ impl Object {
     /// Returns the path of the AppRole whose role ID is the name of this alias.
     pub fn aliased_role(&self, mounts: &Mounts) -> Option<String> {
         let mount = &self.address.mount;
-        let is_approle =
-            self.address.kind() == Kind::EntityAlias && mounts.0.get(mount)?.name == "approle";
-        let role = role_of_alias(text(self.values.get("name")?)).filter(|_| is_approle)?;
+        let has_role_id = self.address.kind() == Kind::EntityAlias
+            && mounts.0.get(mount)?.alias_name() == Some(AliasName::RoleId);
+        let role = role_of_alias(text(self.values.get("name")?)).filter(|_| has_role_id)?;
         Some(format!("{mount}/role/{role}"))
     }
 

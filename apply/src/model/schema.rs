@@ -244,7 +244,7 @@ pub(crate) fn backend(address: &Address, values: &Values) -> Option<&'static Bac
         .map(|options| text(&options["version"]));
     let version = version.and_then(|text| text.parse().ok()).unwrap_or(1);
     ALL.iter().copied().find(|backend| {
-        (backend.kind, backend.name, backend.built_in) == (kind, name, false)
+        (backend.kind, backend.name, backend.is_built_in()) == (kind, name, false)
             && backend.version.is_none_or(|own| own == version)
     })
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::access::Role;
+use super::access::{Role, is_user};
 use crate::{
     model::{
         address::{Address, join},
@@ -148,16 +148,16 @@ impl Caller {
         let mut mappings = Vec::new();
         for one in in_mount {
             let resource = &one.address.r#type.resource;
-            match (Role::for_address(&one.address), resource.parent()) {
+            match Role::for_address(&one.address) {
                 _ if resource.path.starts_with("config") => own.push(one),
-                (Some(Role::Mapping), _) => mappings.push(one),
-                (Some(_), Some("users" | "map/users")) => {
+                Some(Role::Mapping) => mappings.push(one),
+                Some(_) if is_user(&one.address) => {
                     let username = login.meta["username"].as_str().filter(|_| login.is_direct);
                     let typed = login.meta["name"].as_str().filter(|_| !login.is_direct);
                     own.extend(is_named(one, &[username, typed, Some(login.alias)]).then_some(one));
                 }
-                (Some(_), _) => roles.push(one),
-                (None, _) => {}
+                Some(_) => roles.push(one),
+                None => {}
             }
         }
 

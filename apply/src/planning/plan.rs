@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use tenure_backends::AliasName;
 use tenure_core::{cluster_version::RAISE_COMMAND, types::ClusterVersion};
 
 use super::{
@@ -206,7 +207,7 @@ impl Plan {
         for (mount, _) in mounts
             .0
             .iter()
-            .filter(|(_, backend)| backend.name == "approle")
+            .filter(|(_, backend)| backend.alias_name() == Some(AliasName::RoleId))
         {
             snapshot.names.roles.entry(mount.clone()).or_default();
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use tenure_backends::AliasName;
 
 use super::{
     api::{Api, concurrently},
@@ -47,7 +48,7 @@ impl Snapshot {
             self.mounts
                 .0
                 .get(*mount)
-                .is_some_and(|backend| backend.name == "approle")
+                .is_some_and(|backend| backend.alias_name() == Some(AliasName::RoleId))
         });
 
         let roles: Vec<_> = found

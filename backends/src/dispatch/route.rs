@@ -11,7 +11,6 @@ use tenure_core::{
     types::{Path, limits::SECRET_DATA_BYTES_MAX, split_segments},
 };
 
-use super::namespaces::check_namespace;
 use crate::framework::{
     backend::{self, Backend, Endpoint, LoginSupport, Reply, Verb},
     errors::too_large,
@@ -366,7 +365,7 @@ impl<'a> ResolvedEndpoint<'a> {
         // The backend type may be unknown to this node if a node with a newer release created the
         // mount.
         let backend = Backend::for_mount(&route.mount).ok_or(MountError::NotFound)?;
-        check_namespace(context.namespace(), backend.kind, backend.name)?;
+        backend.check_namespace(context.namespace())?;
 
         let (endpoint, mut captures) = backend.endpoint(verb, &segments)?;
         backend.normalize(

@@ -14,6 +14,7 @@ use tenure_core::{
 };
 use zeroize::Zeroizing;
 
+pub use super::support::{Adapter, AliasName, Availability, LoginSupport, Migration};
 use super::{
     errors::{NO_SUCH_PATH, NOT_FOUND, UNSUPPORTED},
     fields::{Field, FieldKind},
@@ -24,6 +25,7 @@ use super::{
     request::{Request, Scope},
     resource::Configuration,
     unsupported::{SNAPSHOT_PARAMETERS, Unsupported, check_unused_fields},
+    watch::WatchSupport,
 };
 
 /// Handles a request to an endpoint.
@@ -44,8 +46,10 @@ pub struct Backend {
     /// The value of the mount option `version` that selects this backend, if its type has several
     /// versions.
     pub version: Option<u32>,
-    /// Whether the backend is always mounted at a fixed path and cannot be mounted elsewhere.
-    pub built_in: bool,
+    /// Where the backend can be mounted.
+    pub availability: Availability,
+    /// How its mounts are copied from another server.
+    pub migration: Migration,
     /// A description in one or two sentences.
     pub help: &'static str,
     /// The endpoints. The most specific pattern wins, even if it does not support the operation.
@@ -70,6 +74,11 @@ pub struct Backend {
     pub min_cluster_version: ClusterVersion,
     /// Which endpoints are configuration.
     pub configuration: Configuration,
+    /// The path patterns of the writes that issue a credential or use a key. Usage reports list
+    /// them with the reads, as they do every write that returns a lease.
+    pub issuing_writes: &'static [&'static str],
+    /// How its secrets are watched, if they can be.
+    pub(crate) watch: Option<&'static WatchSupport>,
 }
 
 impl Backend {
@@ -78,6 +87,8 @@ impl Backend {
     pub const fn new(
         name: &'static str,
         kind: MountKind,
+        availability: Availability,
+        migration: Migration,
         help: &'static str,
         endpoints: &'static [Endpoint],
     ) -> Self {
@@ -85,7 +96,8 @@ impl Backend {
             name,
             kind,
             version: None,
-            built_in: false,
+            availability,
+            migration,
             help,
             endpoints,
             case_insensitive_names: &[],
@@ -97,18 +109,14 @@ impl Backend {
             credentials: None,
             min_cluster_version: ClusterVersion::V1,
             configuration: Configuration::excluding(&[]),
+            issuing_writes: &[],
+            watch: None,
         }
     }
 
     /// Sets the value of the mount option `version` that selects this backend.
     pub const fn with_version(mut self, version: u32) -> Self {
         self.version = Some(version);
-        self
-    }
-
-    /// Marks the backend as always mounted at a fixed path.
-    pub const fn built_in(mut self) -> Self {
-        self.built_in = true;
         self
     }
 
@@ -161,10 +169,43 @@ impl Backend {
         self
     }
 
+    /// Declares the writes that issue a credential or use a key.
+    pub const fn with_issuing_writes(mut self, patterns: &'static [&'static str]) -> Self {
+        self.issuing_writes = patterns;
+        self
+    }
+
+    /// Makes the backend's secrets watchable.
+    pub(crate) const fn with_watch(mut self, watch: &'static WatchSupport) -> Self {
+        self.watch = Some(watch);
+        self
+    }
+
     /// Sets the cluster version from which the backend can be mounted.
     pub const fn since(mut self, version: ClusterVersion) -> Self {
         self.min_cluster_version = version;
         self
+    }
+
+    /// Returns whether the backend is always mounted at a fixed path.
+    pub fn is_built_in(&self) -> bool {
+        self.migration == Migration::BuiltIn
+    }
+
+    /// Returns whether the backend's secrets can be watched.
+    pub fn is_watchable(&self) -> bool {
+        self.watch.is_some()
+    }
+
+    /// Returns whether a write to a path, relative to the mount, issues a credential or uses a key.
+    pub fn is_issuing_write(&self, relative_path: &str) -> bool {
+        let segments: Vec<_> = relative_path.split('/').collect();
+        pattern::best_match(self.issuing_writes.iter().copied(), &segments).is_some()
+    }
+
+    /// Returns the source of its logins' alias names, if it is an auth method.
+    pub fn alias_name(&self) -> Option<AliasName> {
+        Some(self.logins.as_ref()?.alias_name)
     }
 
     /// Returns the endpoint for a path relative to the mount, and the captured variables.
@@ -200,28 +241,6 @@ impl Backend {
     pub(crate) fn pattern(&self, relative_path: &[&str]) -> Option<&'static str> {
         let patterns = self.endpoints.iter().map(|endpoint| endpoint.path);
         pattern::best_match(patterns, relative_path)
-    }
-}
-
-/// The login behaviour of an auth method.
-pub struct LoginSupport {
-    /// Whether user names are case-insensitive. If so, they are normalized to lower case.
-    pub case_insensitive: bool,
-    /// Revalidates a login when its token is renewed. The user may have been deleted or given other
-    /// policies.
-    pub renew: Renew,
-    /// The error for invalid credentials, regardless of the cause.
-    pub refusal: RequestError,
-}
-
-impl LoginSupport {
-    /// Returns the canonical form of a user name.
-    pub fn normalize_name(&self, name: &str) -> String {
-        if self.case_insensitive {
-            name.to_lowercase()
-        } else {
-            name.to_owned()
-        }
     }
 }
 

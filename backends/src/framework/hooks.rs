@@ -26,6 +26,9 @@ pub struct CredentialHooks {
     pub renew: Option<RenewHook>,
     /// Returns how to revoke a credential.
     pub revoke: RevokeHook,
+    /// The path patterns of the settings that a revocation can depend on. They stay available while
+    /// a namespace is deleted, so that an operator can repair them.
+    pub repair_paths: &'static [&'static str],
     /// Rotates passwords. `None` if the backend stores none.
     pub rotate: Option<RotationHooks>,
 }

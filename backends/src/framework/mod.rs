@@ -38,6 +38,7 @@ mod request_fields;
 pub mod resource;
 pub(crate) mod secret_bytes;
 pub mod setting;
+pub mod support;
 pub mod unsupported;
 pub(crate) mod values;
 pub(crate) mod watch;

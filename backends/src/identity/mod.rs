@@ -22,7 +22,7 @@ use self::fields::{ALIAS, ENTITY, GROUP, GROUP_ALIAS, LOOKUP, MERGE};
 pub use self::oidc::DEFAULT_KEY;
 use crate::{
     CaseInsensitive,
-    backend::{Backend, Endpoint, MountKind, Reply, Verb},
+    backend::{Availability, Backend, Endpoint, Migration, MountKind, Reply, Verb},
     errors::NOT_FOUND,
     join::joined,
     request::Request,
@@ -38,6 +38,8 @@ const NAMES: &[CaseInsensitive] = &[
 pub static BACKEND: Backend = Backend::new(
     "identity",
     MountKind::Secrets,
+    Availability::AllNamespaces,
+    Migration::BuiltIn,
     "Manages entities, the identities that own tokens, and groups of entities. A login \
      creates an entity unless an alias already maps the user to one. It also issues \
      identity tokens and configures login MFA. This backend is always mounted.",
@@ -48,8 +50,7 @@ pub static BACKEND: Backend = Backend::new(
     resources: oidc::RESOURCES,
     excluded: &["*"],
 })
-.with_periodic(run_periodic)
-.built_in();
+.with_periodic(run_periodic);
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint {

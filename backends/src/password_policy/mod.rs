@@ -15,7 +15,7 @@ use tenure_core::{
 pub(crate) use self::policy::Policy;
 use crate::{
     Comparison,
-    backend::{Backend, Endpoint, MountKind, Reply, Verb},
+    backend::{Availability, Backend, Endpoint, Migration, MountKind, Reply, Verb},
     declare::{Declared, record},
     errors::NOT_FOUND,
     records::{self, Record},
@@ -28,6 +28,8 @@ use crate::{
 pub static BACKEND: Backend = Backend::new(
     "password-policy",
     MountKind::Secrets,
+    Availability::AllNamespaces,
+    Migration::BuiltIn,
     "Defines how passwords for external systems, such as those of database users, are \
      generated. This backend is always mounted at sys/policies/password.",
     ENDPOINTS,
@@ -35,8 +37,7 @@ pub static BACKEND: Backend = Backend::new(
 .with_configuration(Configuration {
     resources: &[Resource::replaced("{name}")],
     excluded: &[],
-})
-.built_in();
+});
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(Verb::List, "", list, "List all password policies."),

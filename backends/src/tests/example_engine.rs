@@ -4,7 +4,7 @@ use serde_json::json;
 use tenure_core::{random::push_base62, request_error::RequestError, types::ClusterVersion};
 
 use crate::{
-    backend::{Backend, Endpoint, MountKind, Reply, Verb},
+    backend::{Availability, Backend, Endpoint, Migration, MountKind, Reply, Verb},
     declare::{Declared, record},
     errors::NOT_FOUND,
     fields::Field,
@@ -16,6 +16,8 @@ use crate::{
 pub static BACKEND: Backend = Backend::new(
     "codes",
     MountKind::Secrets,
+    Availability::AllNamespaces,
+    Migration::Resources,
     "Generates random codes in the format that a role defines.",
     ENDPOINTS,
 )

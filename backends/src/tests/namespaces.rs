@@ -5,7 +5,7 @@ use tenure_core::{state::Tokens, types::Namespace};
 use super::*;
 use crate::{
     auth::{approle, userpass},
-    check_namespace,
+    backend::Availability,
     limits::LOGIN_FAILURES_MAX,
     renew_login, runs_in_closing_namespace,
     secrets::{database, kv, pki, ssh},
@@ -42,12 +42,21 @@ fn namesakes() -> (TestCluster, TokenId, TokenId) {
 }
 
 #[test]
-fn a_backend_must_opt_in() {
+fn a_backend_declares_whether_it_works_in_namespaces() {
     let shop = TestCluster::in_tenant(1).namespace;
     let example = &example_engine::BACKEND;
+    let root_only = Backend::new(
+        "own",
+        example.kind,
+        Availability::RootOnly,
+        example.migration,
+        "",
+        &[],
+    );
 
-    check_namespace(&Namespace::ROOT, example.kind, example.name).unwrap();
-    check_namespace(&shop, example.kind, example.name).unwrap_err();
+    example.check_namespace(&shop).unwrap();
+    root_only.check_namespace(&Namespace::ROOT).unwrap();
+    root_only.check_namespace(&shop).unwrap_err();
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{ALL, Backend, EndpointAuth, Verb, resource::Resource};
+use crate::{ALL, Backend, EndpointAuth, Migration, MountKind, Verb, resource::Resource};
 
 fn write_paths(resource: &Resource) -> Vec<String> {
     let update = (resource.update_suffix).map(|suffix| format!("{}/{suffix}", resource.path));
@@ -67,6 +67,54 @@ fn declarations_name_existing_endpoints_and_fields() {
                 assert!(names.contains(field), "{backend} {path}: {name}");
             }
         }
+    }
+}
+
+#[test]
+fn declared_paths_have_endpoints() {
+    for backend in ALL {
+        for directory in backend
+            .logins
+            .iter()
+            .flat_map(|logins| logins.role_directories)
+        {
+            let list = backend.endpoint_at(Verb::List, directory.strip_suffix('/').unwrap());
+            assert!(list.is_some(), "{} {directory}", backend.name);
+        }
+
+        if let Some(logins) = &backend.logins {
+            for directory in logins.user_directory.iter().chain(&logins.group_directory) {
+                assert!(logins.role_directories.contains(directory), "{directory}");
+            }
+
+            let needs_users = logins.alias_name == crate::AliasName::StoredUser;
+            assert!(!needs_users || logins.user_directory.is_some());
+        }
+
+        for path in backend
+            .credentials
+            .iter()
+            .flat_map(|hooks| hooks.repair_paths)
+        {
+            let has_path = backend
+                .endpoints
+                .iter()
+                .any(|endpoint| endpoint.path == *path);
+            assert!(has_path, "{} {path}", backend.name);
+        }
+
+        for path in backend.issuing_writes {
+            let write = backend.endpoint(Verb::Write, &path.split('/').collect::<Vec<_>>());
+            assert!(write.is_ok(), "{} {path}", backend.name);
+        }
+    }
+}
+
+/// The order in which its settings and roles are copied decides who can log in.
+#[test]
+fn an_auth_method_has_its_own_migration() {
+    for backend in ALL.iter().filter(|backend| backend.kind == MountKind::Auth) {
+        assert_ne!(backend.migration, Migration::Resources, "{}", backend.name);
     }
 }
 

@@ -15,6 +15,7 @@ mod tree;
 use std::collections::{BTreeSet, HashMap};
 
 use tenure_access_model::{Alias, AliasOwners, Entity, Profile, Subject, alias_owners};
+use tenure_backends::AliasName;
 use tenure_core::policy::NameRoute;
 
 pub(crate) use self::tree::compare;
@@ -381,7 +382,7 @@ impl<'a> Comparison<'a> {
             let approles = self
                 .mounts
                 .iter()
-                .filter(|mount| mount.backend == "approle");
+                .filter(|mount| mount.alias_name() == Some(AliasName::RoleId));
             role_ids.extend(approles.filter_map(|mount| {
                 let accessor = &server.methods.get(&mount.path)?.accessor;
                 Some(

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use tenure_access_model::{Alias, AuthMethod, Directory, TokenRole, role_policies};
+use tenure_backends::AliasName;
 use tenure_core::policy::{self, Policy};
 
 use crate::{
@@ -83,33 +84,28 @@ impl Snapshot {
         server: Server<'_>,
         mount: &Mount,
     ) -> Result<()> {
-        let directories: &[&str] = match mount.backend.as_str() {
-            "token" => &["roles/"],
-            "userpass" => &["users/"],
-            "cert" => &["certs/"],
-            "github" => &["map/teams/", "map/users/"],
-            "ldap" => &["groups/", "users/"],
-            _ => &["role/"],
-        };
+        // Of the mounts that are copied, only the token store has no backend.
+        let logins = mount.logins();
+        let directories = logins.map_or(["roles/"].as_slice(), |logins| logins.role_directories);
 
         let mut objects = Vec::new();
         for directory in directories {
             let directory = format!("{}{directory}", mount.path);
             for (name, fields) in server.read_all(migration, &directory).await? {
                 let path = format!("{directory}{name}");
-                let alias = match mount.backend.as_str() {
-                    "userpass" => Some(name.to_lowercase()),
-                    "approle" => {
+                let alias = match mount.alias_name() {
+                    Some(AliasName::StoredUser) => Some(name.to_lowercase()),
+                    Some(AliasName::RoleId) => {
                         let id = server.read(&format!("{path}/role-id")).await?;
                         id.map(|id| text(&id, "role_id").to_lowercase())
                     }
-                    _ => None,
+                    Some(AliasName::External) | None => None,
                 };
                 objects.push((path, alias, fields));
             }
         }
 
-        if matches!(mount.backend.as_str(), "github" | "ldap") {
+        if logins.is_some_and(|logins| logins.admits_without_role) {
             let path = format!("{}config", mount.path);
             objects.extend(server.read(&path).await?.map(|config| (path, None, config)));
         }

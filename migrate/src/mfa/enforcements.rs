@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_access_model::{Enforcement, Profile};
+use tenure_backends::LoginSupport;
 
 use super::{
     EnforcementPair, LoginMfa, coverage::Coverage, hold, inheritance, methods, retention,
@@ -11,7 +12,6 @@ use super::{
 use crate::{
     error::Result,
     identity::owner_path,
-    mounts::is_login_type,
     record::Record,
     report::{Kind, Outcome},
     server::Server,
@@ -134,7 +134,7 @@ impl Translator<'_> {
             .types
             .iter()
             .cloned()
-            .partition(|name| is_login_type(name));
+            .partition(|name| LoginSupport::for_type(name).is_some());
 
         for name in others {
             self.report_omitted(&format!("the auth type {name}"));

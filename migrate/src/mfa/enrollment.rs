@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use tenure_access_model::Profile;
+use tenure_backends::AliasName;
 
 use super::{
     EnforcementPair, LoginMfa, METHODS,
@@ -73,9 +74,8 @@ fn report_entity(mfa: &LoginMfa<'_>, entity: &Profile, method: &str) {
 }
 
 fn login_name(login: &Login<'_>) -> String {
-    let name = match login.mount.backend.as_str() {
-        // The alias's name is a role ID, which is a credential.
-        "approle" => "an AppRole",
+    let name = match login.mount.alias_name() {
+        Some(AliasName::RoleId) => "an AppRole",
         _ => login.alias.name(),
     };
 
@@ -89,8 +89,8 @@ fn paths_without_entities(mfa: &LoginMfa<'_>, coverage: &Coverage<'_>) -> Vec<St
 
     mounts
         .filter(|mount| mount.is_ready)
-        .flat_map(|mount| match mount.backend.as_str() {
-            "userpass" => users_without_entities(mfa, mount),
+        .flat_map(|mount| match mount.alias_name() {
+            Some(AliasName::StoredUser) => users_without_entities(mfa, mount),
             _ => vec![mount.path.clone()],
         })
         .collect()
@@ -107,7 +107,8 @@ fn users_without_entities(mfa: &LoginMfa<'_>, mount: &Mount) -> Vec<String> {
         .map(|login| login.alias.name().to_lowercase())
         .collect();
 
-    let directory = format!("{}users/", mount.path);
+    let directory = mount.logins().and_then(|logins| logins.user_directory);
+    let directory = format!("{}{}", mount.path, directory.unwrap_or_default());
     let mut users = Vec::new();
     migration.visit_seen(|path, _, _| {
         if path

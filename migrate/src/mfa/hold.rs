@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use tenure_backends::{Adapter, Migration::Adapted};
 
 use super::{LoginMfa, METHODS, REMEDY, methods, view::TargetView};
 use crate::{
@@ -211,28 +212,38 @@ fn remember(mfa: &LoginMfa<'_>) -> Result<()> {
 async fn has_logins(migration: &Migration, mount: &Mount) -> Result<bool> {
     let is_in_use = |path: &str| !migration.withdrawn.borrow().contains(path);
 
-    let directory = match mount.backend.as_str() {
-        "github" | "ldap" => {
-            let path = format!("{}config", mount.path);
-            let config = Server::Target(&migration.target)
-                .read(&path)
-                .await?
-                .unwrap_or_default();
-            let is_configured = ldap::is_configured(&config)
-                || is_set(&config, "upndomain")
-                || is_set(&config, "organization");
-            return Ok(is_configured && is_in_use(&path));
-        }
-        "userpass" => "users/",
-        "cert" => "certs/",
-        _ => "role/",
+    // An unknown auth method is reported, and not copied.
+    let Some(logins) = mount.logins() else {
+        return Ok(false);
     };
 
-    let directory = format!("{}{directory}", mount.path);
-    let names = migration.target.list(&directory).await?;
-    Ok(names
-        .iter()
-        .any(|name| is_in_use(&format!("{directory}{name}"))))
+    if logins.admits_without_role {
+        let path = format!("{}config", mount.path);
+        let config = Server::Target(&migration.target).read(&path).await?;
+        let is_configured = config.is_some_and(|config| {
+            match mount.declaration().map(|backend| backend.migration) {
+                Some(Adapted(Adapter::Ldap)) => {
+                    ldap::is_configured(&config) || is_set(&config, "upndomain")
+                }
+                Some(Adapted(Adapter::Github)) => is_set(&config, "organization"),
+                _ => true,
+            }
+        });
+        return Ok(is_configured && is_in_use(&path));
+    }
+
+    for directory in logins.role_directories {
+        let directory = format!("{}{directory}", mount.path);
+        let names = migration.target.list(&directory).await?;
+        if names
+            .iter()
+            .any(|name| is_in_use(&format!("{directory}{name}")))
+        {
+            return Ok(true);
+        }
+    }
+
+    Ok(false)
 }
 
 /// Reports a hold, from this run or an earlier one, that cannot be released safely.

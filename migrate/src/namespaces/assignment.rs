@@ -95,3 +95,24 @@ fn can_assign(access: &Permissions, route: &str) -> bool {
 
     can_write && (access.privileges.contains("sudo") || !TOKEN_PATHS.contains(&route))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_login_paths_cover_every_auth_method() {
+        let logins = tenure_backends::ALL
+            .iter()
+            .filter_map(|backend| backend.logins.as_ref());
+
+        for directory in logins.flat_map(|logins| logins.role_directories) {
+            let role = format!("{directory}name");
+            let is_covered = LOGIN_PATHS
+                .iter()
+                .any(|route| intersect(route, &role).is_some());
+
+            assert!(is_covered, "add {directory}+ to LOGIN_PATHS");
+        }
+    }
+}

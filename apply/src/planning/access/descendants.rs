@@ -8,6 +8,7 @@ use std::{
     rc::Rc,
 };
 
+use tenure_backends::ALL;
 use tenure_core::{
     policy::{Difference, NameInPath, NameRoute, intersect},
     token::matches_glob,
@@ -19,14 +20,11 @@ use crate::{
     reading::{namespaces::Tree, snapshot::Snapshot},
 };
 
-/// The paths at which a write can give someone further access in their namespace.
-const ACCESS_CONTROLS: [&str; 12] = [
-    "auth/+/certs/*",
+/// The paths at which a write can give someone further access in their namespace, besides the role
+/// directories of auth methods.
+const ACCESS_CONTROLS: [&str; 8] = [
     "auth/+/config*",
-    "auth/+/groups/*",
-    "auth/+/map/*",
     "auth/+/role*",
-    "auth/+/users/*",
     "auth/token/create*",
     "identity/entity*",
     "identity/group*",
@@ -215,9 +213,15 @@ fn replace_placeholders(pattern: &str, wildcard: &str) -> String {
 
 fn controls_access(pattern: &str) -> bool {
     let pattern = replace_placeholders(pattern, "+");
-    ACCESS_CONTROLS
+    let directories = ALL
         .iter()
-        .any(|control| intersect(&pattern, control).is_some())
+        .filter_map(|backend| backend.logins.as_ref())
+        .flat_map(|logins| logins.role_directories)
+        .map(|directory| format!("auth/+/{directory}*"));
+
+    directories
+        .chain(ACCESS_CONTROLS.map(str::to_owned))
+        .any(|control| intersect(&pattern, &control).is_some())
 }
 
 #[cfg(test)]

@@ -11,15 +11,17 @@ type Metadata = BTreeMap<String, String>;
 /// Returns whether a login at `mount` can make its entity a member of external groups.
 pub(super) fn reports_groups(world: &World<'_>, mount: &str) -> bool {
     mount != TOKEN_METHOD
-        && !matches!(
-            world.method_type(mount),
-            "approle" | "aws" | "cert" | "kubernetes" | "userpass"
-        )
+        && world
+            .logins(mount)
+            .is_none_or(|logins| logins.reports_groups)
 }
 
 /// Returns whether a login at `mount` can give its alias metadata.
 pub(super) fn reports_metadata(world: &World<'_>, mount: &str) -> bool {
-    mount != TOKEN_METHOD && !matches!(world.method_type(mount), "aws" | "github" | "userpass")
+    mount != TOKEN_METHOD
+        && world
+            .logins(mount)
+            .is_none_or(|logins| logins.reports_metadata)
 }
 
 /// Returns the part of an alias's metadata that its name determines. Each login replaces the rest.

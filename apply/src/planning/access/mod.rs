@@ -42,7 +42,7 @@ pub(crate) use self::{
     direction::{Direction, directions},
     engine::Engine,
     mfa::{MfaStep, mfa_steps},
-    principals::Role,
+    principals::{Role, is_user},
     report::Report,
     restrictions::{Attachment, Membership, RestrictionFinder},
 };

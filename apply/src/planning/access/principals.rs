@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_access_model::TokenRole;
+use tenure_backends::{AliasName, LoginSupport};
 use tenure_core::{policy::DEFAULT_POLICY_TEXT, token::matches_glob};
 
 use super::{
@@ -47,11 +48,14 @@ impl Role {
             Kind::Group => return Some(Self::Group),
             _ => auth_method(address).and(r#type.field(r#type.resource.policies_field))?,
         };
-        Some(match r#type.resource.parent() {
-            Some("groups" | "map/teams") => Self::Mapping,
-            Some("map/users") if address.name == DEFAULT => Self::Mapping,
-            _ => Self::Login,
-        })
+
+        // GitHub applies the mapping named `default` to every user.
+        let is_default = r#type.resource.parent() == Some("map/users") && address.name == DEFAULT;
+        if is_default || is_in(address, |logins| logins.group_directory) {
+            Some(Self::Mapping)
+        } else {
+            Some(Self::Login)
+        }
     }
 
     pub(super) fn is_login(self) -> bool {
@@ -95,25 +99,36 @@ impl Principal {
     /// Returns whether a client of this login can have the entity with this alias, unless the
     /// login's own token already has it.
     fn admits(&self, (mount, name): &AliasKey) -> bool {
-        let method = self.address.r#type.backend.map(|backend| backend.name);
+        let method = self
+            .address
+            .r#type
+            .backend
+            .and_then(|backend| backend.alias_name());
         self.inherits_entity
             || self.aliases.iter().any(|(own, pattern)| {
                 own == mount
                     && match method {
                         None => matches_glob(pattern, &name.to_lowercase()),
-                        Some("approle") => role_of_alias(name).is_none(),
-                        Some(_) => !is_user(&self.address),
+                        Some(AliasName::RoleId) => role_of_alias(name).is_none(),
+                        Some(AliasName::StoredUser | AliasName::External) => {
+                            !is_user(&self.address)
+                        }
                     }
             })
     }
 }
 
 /// Returns whether a login is that of one user, whose alias has the same name.
-pub(super) fn is_user(address: &Address) -> bool {
-    matches!(
-        address.r#type.resource.parent(),
-        Some("users" | "map/users")
-    )
+pub(crate) fn is_user(address: &Address) -> bool {
+    is_in(address, |logins| logins.user_directory)
+}
+
+/// Returns whether an object is in a directory that its auth method declares.
+fn is_in(address: &Address, directory: fn(&LoginSupport) -> Option<&'static str>) -> bool {
+    let r#type = address.r#type;
+    let logins = r#type.backend.and_then(|backend| backend.logins.as_ref());
+    let directory = logins.and_then(directory);
+    directory.is_some_and(|directory| directory.strip_suffix('/') == r#type.resource.parent())
 }
 
 /// Returns whether a policy is the built-in `default`, which only lets a token manage itself.
@@ -355,7 +370,8 @@ fn add_moved_aliases(found: &mut Found, world: &World<'_>, worlds: &[&World<'_>]
 
             // The login's own token has these entities.
             let is_known = is_entity
-                && (world.method_type(mount) == "userpass" || role_of_alias(name).is_some());
+                && (world.has_alias_names(mount, AliasName::StoredUser)
+                    || role_of_alias(name).is_some());
             if is_moved && !is_known {
                 let principal = Principal {
                     role: if is_entity {

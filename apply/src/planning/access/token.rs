@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_access_model::{Subject, login_policies};
+use tenure_backends::AliasName;
 use tenure_core::policy::{Alias, Group, Identity};
 
 use super::{
@@ -289,7 +290,7 @@ impl Issuer<'_> {
 
     /// Adds the entity that a first login creates, which has only that login's alias.
     fn add_new_entity(&self, token: &mut Token, mount: &str, name: &str) {
-        let is_role_id = self.world.method_type(mount) == "approle";
+        let is_role_id = self.world.has_alias_names(mount, AliasName::RoleId);
         let alias = Alias {
             name: if is_role_id { ROLE_ID } else { name }.to_owned(),
             ..Alias::default()
@@ -312,11 +313,10 @@ impl Issuer<'_> {
             .map_or("token", |backend| backend.name);
         world.mount(mount)?;
 
-        // These methods accept users without a mapping.
         let own = world.get(address);
         let config = format!("{mount}/config");
-        let settings = match method {
-            "ldap" | "github" => world.objects.get(&config).copied(),
+        let settings = match world.logins(mount) {
+            Some(logins) if logins.admits_without_role => world.objects.get(&config).copied(),
             _ => Some(own?),
         };
 
@@ -337,7 +337,7 @@ impl Issuer<'_> {
         }
 
         let alias = match method {
-            "approle" => alias_for_role(&address.name),
+            _ if world.has_alias_names(mount, AliasName::RoleId) => alias_for_role(&address.name),
             "ldap" if is_user(address) => address.name.clone(),
             _ if is_user(address) => address.name.to_lowercase(),
             _ => return Some(token),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) use tenure_access_model::{AliasKey, group_alias_key};
 use tenure_access_model::{AliasOwners, Directory, alias_key, policy_name};
+use tenure_backends::{AliasName, LoginSupport};
 
 use super::directory;
 use crate::{
@@ -231,9 +232,20 @@ impl<'a> World<'a> {
         self.mount(path).map_or("", |mount| mount.text("type"))
     }
 
+    /// Returns what an auth method declares, or `None` if its type is unknown.
+    pub fn logins(&self, path: &str) -> Option<&'static LoginSupport> {
+        LoginSupport::for_type(self.method_type(path))
+    }
+
+    /// Returns whether the names of an auth method's aliases have this source.
+    pub fn has_alias_names(&self, path: &str, source: AliasName) -> bool {
+        self.logins(path)
+            .is_some_and(|logins| logins.alias_name == source)
+    }
+
     /// Returns whether an alias belongs to an AppRole method, even if that method cannot be read.
     pub fn is_role_id(&self, alias: Entry<'_>) -> bool {
-        self.method_type(&alias.address.mount) == "approle"
+        self.has_alias_names(&alias.address.mount, AliasName::RoleId)
             || alias
                 .stored
                 .is_some_and(|stored| is_approle(text(&stored.data["mount_accessor"])))

@@ -115,21 +115,8 @@ fn section(record: &Record) -> Section {
 /// reported as changes that `returned data`.
 fn is_issuing_write(record: &Record) -> bool {
     let request = &record.request;
-    let (route, rest) = request.route();
-    let issues =
-        |segment: &str| matches!(segment, "issue" | "exported") || segment.starts_with("sign");
-
-    let is_known = match request.mount_type.as_str() {
-        "transit" => matches!(
-            route,
-            "decrypt" | "encrypt" | "rewrap" | "datakey" | "sign" | "hmac" | "verify"
-        ),
-        "pki" | "ssh" => route != "roles" && (issues(route) || rest.split('/').any(issues)),
-        "approle" => rest.ends_with("/secret-id") || rest.ends_with("/custom-secret-id"),
-        "aws" => matches!(route, "creds" | "sts"),
-        _ => request.path == "sys/wrapping/unwrap",
-    };
-    request.operation != "delete" && (is_known || record.response.secret.is_some())
+    request.operation != "delete"
+        && (request.has_issuing_path() || record.response.secret.is_some())
 }
 
 fn result(record: &Record, section: Section) -> &'static str {

@@ -16,7 +16,10 @@ use self::{
 use crate::{
     CaseInsensitive,
     auth::token_fields,
-    backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
+    backend::{
+        Adapter, AliasName, Availability, Backend, Endpoint, EndpointAuth, LoginSupport, Migration,
+        MountKind, Verb,
+    },
     declare::Declared,
     errors::wrong_credentials,
     resource::{Configuration, Resource},
@@ -28,6 +31,8 @@ const NAMES: &[CaseInsensitive] = &[CaseInsensitive::new("role/{role_name}")];
 pub static BACKEND: Backend = Backend::new(
     "approle",
     MountKind::Auth,
+    Availability::AllNamespaces,
+    Migration::Adapted(Adapter::AppRole),
     "Authenticates machines with a role ID and one of the role's secret IDs. A secret \
      ID can be limited by uses, TTL and CIDR blocks, and is deleted with its role. Only \
      a keyed hash of each secret ID is stored. After five consecutive failed logins, the \
@@ -37,10 +42,21 @@ pub static BACKEND: Backend = Backend::new(
 )
 .with_names(NAMES)
 .with_configuration(CONFIGURATION)
+.with_issuing_writes(&[
+    "role/{role_name}/secret-id",
+    "role/{role_name}/custom-secret-id",
+])
 .with_logins(LoginSupport {
     case_insensitive: false,
     renew: login::renew,
     refusal: wrong_credentials("invalid role or secret ID"),
+    role_directories: &["role/"],
+    user_directory: None,
+    group_directory: None,
+    admits_without_role: false,
+    alias_name: AliasName::RoleId,
+    reports_groups: false,
+    reports_metadata: true,
 })
 .with_periodic(secret_id::delete_expired);
 

@@ -16,7 +16,10 @@ use crate::{
     aws_unsupported::{
         AUTOMATED_ROTATION, DISABLE_AUTOMATED_ROTATION, IDENTITY_TOKEN_TTL, WORKLOAD_IDENTITY,
     },
-    backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
+    backend::{
+        Adapter, AliasName, Availability, Backend, Endpoint, EndpointAuth, LoginSupport, Migration,
+        MountKind, Verb,
+    },
     declare::Declared,
     errors::LOGIN_DENIED,
     resource::{Configuration, Resource},
@@ -71,6 +74,8 @@ const UNSUPPORTED_IN_LOGIN: &[Unsupported] = &[
 pub static BACKEND: Backend = Backend::new(
     "aws",
     MountKind::Auth,
+    Availability::AllNamespaces,
+    Migration::Adapted(Adapter::AwsAuth),
     "Authenticates AWS IAM users and roles. The client signs an sts:GetCallerIdentity \
      request and sends it to Tenure, which forwards it only to STS and learns the \
      signer's identity from the response.",
@@ -80,6 +85,13 @@ pub static BACKEND: Backend = Backend::new(
 .with_logins(LoginSupport {
     case_insensitive: false,
     refusal: LOGIN_DENIED,
+    role_directories: &["role/"],
+    user_directory: None,
+    group_directory: None,
+    admits_without_role: false,
+    alias_name: AliasName::External,
+    reports_groups: false,
+    reports_metadata: false,
     renew: login::renew,
 });
 

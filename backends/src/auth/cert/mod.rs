@@ -22,7 +22,10 @@ use tenure_core::cluster_version::ClusterVersion;
 use crate::{
     CaseInsensitive,
     auth::token_fields,
-    backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
+    backend::{
+        Adapter, AliasName, Availability, Backend, Endpoint, EndpointAuth, LoginSupport, Migration,
+        MountKind, Verb,
+    },
     declare::Declared,
     errors::LOGIN_DENIED,
     limits::CERT_CRL_UPLOAD_BYTES_MAX,
@@ -38,6 +41,8 @@ const NAMES: &[CaseInsensitive] = &[
 pub static BACKEND: Backend = Backend::new(
     "cert",
     MountKind::Auth,
+    Availability::AllNamespaces,
+    Migration::Adapted(Adapter::Cert),
     "Authenticates clients by their TLS client certificates. Roles define the trusted CAs \
      and the names that may log in.",
     ENDPOINTS,
@@ -47,6 +52,13 @@ pub static BACKEND: Backend = Backend::new(
 .with_logins(LoginSupport {
     case_insensitive: false,
     refusal: LOGIN_DENIED,
+    role_directories: &["certs/"],
+    user_directory: None,
+    group_directory: None,
+    admits_without_role: false,
+    alias_name: AliasName::External,
+    reports_groups: false,
+    reports_metadata: true,
     renew: login::renew,
 })
 .with_periodic(crl::refresh)

@@ -24,7 +24,10 @@ use self::{
 use crate::{
     CaseInsensitive,
     auth::token_fields,
-    backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
+    backend::{
+        Adapter, AliasName, Availability, Backend, Endpoint, EndpointAuth, Login, LoginSupport,
+        Migration, MountKind, Reply, Verb,
+    },
     declare::Declared,
     errors::{LOGIN_DENIED, NOT_CONFIGURED},
     fields::{Field, FieldKind},
@@ -50,6 +53,8 @@ const NAMES: &[CaseInsensitive] = &[
 pub static BACKEND: Backend = Backend::new(
     "github",
     MountKind::Auth,
+    Availability::AllNamespaces,
+    Migration::Adapted(Adapter::Github),
     "Authenticates members of a GitHub organization with a personal access token. \
      Tokens get the policies from the configuration and from the user's team and user \
      mappings. Each renewal checks with GitHub again.",
@@ -162,6 +167,13 @@ const ENDPOINTS: &[Endpoint] = &[
 const LOGINS: LoginSupport = LoginSupport {
     case_insensitive: true,
     refusal: LOGIN_DENIED,
+    role_directories: &["map/teams/", "map/users/"],
+    user_directory: Some("map/users/"),
+    group_directory: Some("map/teams/"),
+    admits_without_role: true,
+    alias_name: AliasName::External,
+    reports_groups: true,
+    reports_metadata: false,
     renew,
 };
 

@@ -17,7 +17,10 @@ use tenure_core::types::ClusterVersion;
 
 use crate::{
     CaseInsensitive,
-    backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
+    backend::{
+        Adapter, AliasName, Availability, Backend, Endpoint, EndpointAuth, LoginSupport, Migration,
+        MountKind, Verb,
+    },
     declare::Declared,
     errors::LOGIN_DENIED,
     resource::{Configuration, Resource},
@@ -41,16 +44,30 @@ pub static OIDC: Backend = backend(
 );
 
 const fn backend(name: &'static str, help: &'static str) -> Backend {
-    Backend::new(name, MountKind::Auth, help, ENDPOINTS)
-        .with_names(NAMES)
-        .with_configuration(CONFIGURATION)
-        .with_logins(LoginSupport {
-            case_insensitive: false,
-            refusal: LOGIN_DENIED,
-            renew: login::renew,
-        })
-        .with_periodic(oidc::delete_expired)
-        .since(ClusterVersion::V4)
+    Backend::new(
+        name,
+        MountKind::Auth,
+        Availability::AllNamespaces,
+        Migration::Adapted(Adapter::Jwt),
+        help,
+        ENDPOINTS,
+    )
+    .with_names(NAMES)
+    .with_configuration(CONFIGURATION)
+    .with_logins(LoginSupport {
+        case_insensitive: false,
+        refusal: LOGIN_DENIED,
+        role_directories: &["role/"],
+        user_directory: None,
+        group_directory: None,
+        admits_without_role: false,
+        alias_name: AliasName::External,
+        reports_groups: true,
+        reports_metadata: true,
+        renew: login::renew,
+    })
+    .with_periodic(oidc::delete_expired)
+    .since(ClusterVersion::V4)
 }
 
 const CONFIGURATION: Configuration = Configuration {

@@ -25,7 +25,10 @@ use self::{claims::ServiceAccount, config::Config, namespace::Admission, role::R
 use crate::{
     CaseInsensitive,
     auth::token_fields,
-    backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
+    backend::{
+        Adapter, AliasName, Availability, Backend, Endpoint, EndpointAuth, Login, LoginSupport,
+        Migration, MountKind, Reply, Verb,
+    },
     declare::Declared,
     errors::{LOGIN_DENIED, NOT_CONFIGURED, UNREACHABLE},
     fields::{Field, FieldKind},
@@ -50,6 +53,8 @@ const NAMES: &[CaseInsensitive] = &[CaseInsensitive::new("role/{name}")];
 pub static BACKEND: Backend = Backend::new(
     "kubernetes",
     MountKind::Auth,
+    Availability::AllNamespaces,
+    Migration::Adapted(Adapter::KubernetesAuth),
     "Authenticates Kubernetes service accounts. A pod presents its service account \
      token, which is verified with the Kubernetes cluster. Roles define which service \
      accounts may log in.",
@@ -60,6 +65,13 @@ pub static BACKEND: Backend = Backend::new(
 .with_logins(LoginSupport {
     case_insensitive: false,
     refusal: LOGIN_DENIED,
+    role_directories: &["role/"],
+    user_directory: None,
+    group_directory: None,
+    admits_without_role: false,
+    alias_name: AliasName::External,
+    reports_groups: false,
+    reports_metadata: true,
     renew,
 });
 

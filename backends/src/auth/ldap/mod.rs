@@ -20,7 +20,10 @@ use self::{
 use crate::{
     CaseInsensitive,
     auth::token_fields,
-    backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
+    backend::{
+        Adapter, AliasName, Availability, Backend, Endpoint, EndpointAuth, LoginSupport, Migration,
+        MountKind, Verb,
+    },
     declare::Declared,
     errors::wrong_credentials,
     resource::{Configuration, Resource},
@@ -37,6 +40,8 @@ const NAMES: &[CaseInsensitive] = &[
 pub static BACKEND: Backend = Backend::new(
     "ldap",
     MountKind::Auth,
+    Availability::AllNamespaces,
+    Migration::Adapted(Adapter::Ldap),
     "Authenticates users with their password in an LDAP directory. Tokens get the policies from \
      the configuration and from the user's group and user mappings. Each renewal checks the \
      account and its groups again.",
@@ -54,6 +59,13 @@ const LOGINS: LoginSupport = LoginSupport {
     case_insensitive: false,
     renew: login::renew,
     refusal: wrong_credentials("invalid credentials"),
+    role_directories: &["groups/", "users/"],
+    user_directory: Some("users/"),
+    group_directory: Some("groups/"),
+    admits_without_role: true,
+    alias_name: AliasName::External,
+    reports_groups: true,
+    reports_metadata: true,
 };
 
 const CONFIGURATION: Configuration = Configuration {

@@ -15,7 +15,10 @@ use self::password::PasswordHash;
 use crate::{
     CaseInsensitive,
     auth::token_fields::{self, TokenFields},
-    backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
+    backend::{
+        Adapter, AliasName, Availability, Backend, Endpoint, EndpointAuth, Login, LoginSupport,
+        Migration, MountKind, Reply, Verb,
+    },
     declare::{Declared, record},
     errors::{NOT_FOUND, wrong_credentials},
     fields::Field,
@@ -40,6 +43,8 @@ const NAMES: &[CaseInsensitive] = &[
 pub static BACKEND: Backend = Backend::new(
     "userpass",
     MountKind::Auth,
+    Availability::AllNamespaces,
+    Migration::Adapted(Adapter::Userpass),
     "Authenticates users with a username and password. Usernames are case-insensitive. \
      After five consecutive failed logins, a user is locked out for 15 minutes, or until \
      unlocked or given a new password; `user_lockout_config` changes this.",
@@ -120,6 +125,13 @@ const LOGINS: LoginSupport = LoginSupport {
     case_insensitive: true,
     renew,
     refusal: wrong_credentials("invalid username or password"),
+    role_directories: &["users/"],
+    user_directory: Some("users/"),
+    group_directory: None,
+    admits_without_role: false,
+    alias_name: AliasName::StoredUser,
+    reports_groups: false,
+    reports_metadata: false,
 };
 
 record! {

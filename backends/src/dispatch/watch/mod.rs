@@ -18,7 +18,10 @@ use tenure_core::{
 
 pub use self::events::{WatchEvent, WatchedValue};
 use super::route::Target;
-use crate::framework::{backend::Verb, watch::WatchSupport};
+use crate::framework::{
+    backend::{Backend, Verb},
+    watch::WatchSupport,
+};
 
 const NOT_WATCHABLE: RequestError = RequestError::new(
     ErrorKind::InvalidArgument,
@@ -144,7 +147,9 @@ impl WatchTarget {
             return Err(MountError::NotFound.into());
         }
 
-        let support = WatchSupport::for_mount(&route.mount).ok_or(NOT_WATCHABLE)?;
+        let support = Backend::for_mount(&route.mount)
+            .and_then(|backend| backend.watch)
+            .ok_or(NOT_WATCHABLE)?;
         let segments = match route.subpath.as_slice() {
             all if !request.mount.is_empty() || support.read_prefix.is_empty() => all,
             [first, rest @ ..] if *first == support.read_prefix => rest,

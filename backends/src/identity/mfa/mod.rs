@@ -29,7 +29,7 @@ pub(super) use self::{
     inheritance::delete_orphaned_enrollments,
 };
 use crate::{
-    backend::{Backend, Endpoint, EndpointAuth, MountKind, Reply, Verb},
+    backend::{Availability, Backend, Endpoint, EndpointAuth, Migration, MountKind, Reply, Verb},
     errors::NOT_FOUND,
     fields::{Field, FieldKind},
     join::joined,
@@ -68,6 +68,8 @@ const PAYLOAD: Field = Field::new(
 pub(crate) static VALIDATION: Backend = Backend::new(
     "login-mfa",
     MountKind::Secrets,
+    Availability::AllNamespaces,
+    Migration::BuiltIn,
     "Completes logins that need a second factor. This backend is always mounted at sys/mfa.",
     &[Endpoint {
         fields: &[REQUEST_ID, PAYLOAD],
@@ -80,8 +82,7 @@ pub(crate) static VALIDATION: Backend = Backend::new(
         )
     }],
 )
-.with_configuration(Configuration::excluding(&["*"]))
-.built_in();
+.with_configuration(Configuration::excluding(&["*"]));
 
 fn validate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let validation = MfaValidation {

@@ -15,7 +15,7 @@ use crate::{
     aws_unsupported::{
         AUTOMATED_ROTATION, DISABLE_AUTOMATED_ROTATION, IDENTITY_TOKEN_TTL, WORKLOAD_IDENTITY,
     },
-    backend::{Backend, Endpoint, MountKind, Verb},
+    backend::{Adapter, Availability, Backend, Endpoint, Migration, MountKind, Verb},
     declare::Declared,
     hooks::CredentialHooks,
     resource::{Configuration, Resource},
@@ -37,6 +37,8 @@ const UNSUPPORTED_IN_ROLE: &[Unsupported] = &[
 pub static BACKEND: Backend = Backend::new(
     "aws",
     MountKind::Secrets,
+    Availability::AllNamespaces,
+    Migration::Adapted(Adapter::AwsEngine),
     "Issues AWS credentials. A role of type iam_user creates an IAM user for each \
          lease, and deletes the user and everything attached to it when the lease expires or \
          is revoked. The other types issue temporary STS credentials, which expire on their \
@@ -44,12 +46,14 @@ pub static BACKEND: Backend = Backend::new(
     ENDPOINTS,
 )
 .with_configuration(CONFIGURATION)
+.with_issuing_writes(&["creds/{name}", "sts/{name}"])
 .with_periodic(rotation::tidy)
 .with_credentials(CredentialHooks {
     ttls: creds::renewal_ttls,
     // IAM users have no expiry time.
     renew: None,
     revoke: creds::revocation,
+    repair_paths: &["config/root"],
     // This hook is not used, because AWS generates the new root key. `config/rotate-root` and
     // the periodic task rotate the key instead.
     rotate: None,

@@ -24,7 +24,7 @@ use tenure_core::{
 };
 
 use crate::{
-    backend::{Backend, Endpoint, MountKind, Reply, Verb},
+    backend::{Availability, Backend, Endpoint, Migration, MountKind, Reply, Verb},
     errors::{NOT_FOUND, UNSUPPORTED},
     fields::Field,
     request::{Request, Scope},
@@ -35,13 +35,14 @@ use crate::{
 pub static BACKEND: Backend = Backend::new(
     "cubbyhole",
     MountKind::Secrets,
+    Availability::AllNamespaces,
+    Migration::BuiltIn,
     "Stores secrets that are private to a token. No other token can access them, not \
          even a root token, and they are deleted when the token expires or is revoked. This \
          backend is always mounted.",
     ENDPOINTS,
 )
 .with_configuration(Configuration::excluding(&["*"]))
-.built_in()
 .with_no_such_path(UNSUPPORTED);
 
 const ENDPOINTS: &[Endpoint] = &[

@@ -32,11 +32,10 @@ use tenure_core::{
     types::{Path, Secret, TtlRequest},
 };
 
-pub(crate) use self::watch::WATCH;
 use self::{connection::Connection, issued_user::IssuedUser, role::Role};
 use super::settings::optional_ttl;
 use crate::{
-    backend::{Backend, Endpoint, MountKind, Reply, Verb},
+    backend::{Adapter, Availability, Backend, Endpoint, Migration, MountKind, Reply, Verb},
     database::{DatabaseCall, DatabaseOperation, DatabaseServer, Statements},
     declare::Declared,
     hooks::{CredentialHooks, RotationHooks, ScanPage},
@@ -46,20 +45,36 @@ use crate::{
 };
 
 /// The engine.
-pub static BACKEND: Backend = Backend::new("database", MountKind::Secrets, "Issues PostgreSQL, MySQL and MariaDB users, each with its own password and lease. When the lease \
-         expires or is revoked, the user is dropped and its sessions are terminated. A \
-         connection defines how to reach the database, and a role defines its users' \
-         privileges.", ENDPOINTS).with_configuration(CONFIGURATION).with_credentials(CredentialHooks {
-        ttls: issued_user::ttls,
-        renew: Some(issued_user::renew),
-        revoke: issued_user::revocation,
-        rotate: Some(RotationHooks {
-            connections: scan_connections,
-            find_due: rotation::find_due_rotations,
-            begin: rotation::begin_due_rotation,
-            finish: rotation::finish_attempt,
-        }),
-    });
+pub static BACKEND: Backend = Backend::new(
+    "database",
+    MountKind::Secrets,
+    Availability::AllNamespaces,
+    Migration::Adapted(Adapter::Database),
+    "Issues PostgreSQL, MySQL and MariaDB users, each with its own password and lease. When the \
+     lease expires or is revoked, the user is dropped and its sessions are terminated. A \
+     connection defines how to reach the database, and a role defines its users' privileges.",
+    ENDPOINTS,
+)
+.with_configuration(CONFIGURATION)
+.with_watch(&watch::WATCH)
+.with_credentials(CredentialHooks {
+    ttls: issued_user::ttls,
+    renew: Some(issued_user::renew),
+    revoke: issued_user::revocation,
+    repair_paths: &[
+        "config",
+        "config/{name}",
+        "reset/{name}",
+        "roles",
+        "roles/{name}",
+    ],
+    rotate: Some(RotationHooks {
+        connections: scan_connections,
+        find_due: rotation::find_due_rotations,
+        begin: rotation::begin_due_rotation,
+        finish: rotation::finish_attempt,
+    }),
+});
 
 const CONFIGURATION: Configuration = Configuration {
     resources: &[

@@ -11,7 +11,7 @@ use crate::{
     watch::{LatestVersion, WatchSupport},
 };
 
-pub(crate) static WATCH: WatchSupport = WatchSupport {
+pub(super) static WATCH: WatchSupport = WatchSupport {
     read_prefix: "static-creds",
     list_prefix: "static-roles",
     has_directories: false,

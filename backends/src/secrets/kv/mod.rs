@@ -16,9 +16,7 @@ use tenure_core::{
 };
 
 pub use v1::V1;
-pub(crate) use v1::V1_WATCH;
 pub use v2::V2;
-pub(crate) use v2::V2_WATCH;
 
 use crate::{
     backend::Reply,

@@ -9,7 +9,7 @@ use tenure_core::{
 
 use super::{list, record_change, scan, secret_path};
 use crate::{
-    backend::{Backend, Endpoint, MountKind, Reply, Verb},
+    backend::{Adapter, Availability, Backend, Endpoint, Migration, MountKind, Reply, Verb},
     errors::{NOT_FOUND, UNSUPPORTED},
     fields::{Field, FieldKind},
     json,
@@ -22,12 +22,15 @@ use crate::{
 pub static V1: Backend = Backend::new(
     "kv",
     MountKind::Secrets,
+    Availability::AllNamespaces,
+    Migration::Adapted(Adapter::Kv),
     "Stores secrets, one value per path. A write replaces the whole value. A secret's \
          \"ttl\" field tells clients when to read it again.",
     ENDPOINTS,
 )
 .with_configuration(Configuration::excluding(&["*"]))
 .with_version(1)
+.with_watch(&WATCH)
 .with_no_such_path(UNSUPPORTED);
 
 const ENDPOINTS: &[Endpoint] = &[
@@ -57,7 +60,7 @@ const ENDPOINTS: &[Endpoint] = &[
     ),
 ];
 
-pub(crate) static V1_WATCH: WatchSupport = WatchSupport {
+static WATCH: WatchSupport = WatchSupport {
     read_prefix: "",
     list_prefix: "",
     has_directories: true,

@@ -33,7 +33,7 @@ mod tests;
 use tenure_core::types::ClusterVersion;
 
 use crate::{
-    backend::{Backend, Endpoint, MountKind},
+    backend::{Adapter, Availability, Backend, Endpoint, Migration, MountKind},
     join::joined,
     resource::{Configuration, Resource},
     x509::{asn1, certificate, pem, public_key, serial},
@@ -65,11 +65,32 @@ const GROUPS: &[&[Endpoint]] = &[
 pub static BACKEND: Backend = Backend::new(
     "pki",
     MountKind::Secrets,
+    Availability::AllNamespaces,
+    Migration::Adapted(Adapter::Pki),
     "Issues X.509 certificates from root and intermediate CAs, within the limits of roles. \
          Publishes revocations as CRLs and through OCSP.",
     joined!(Endpoint, GROUPS),
 )
 .with_configuration(CONFIGURATION)
+.with_issuing_writes(&[
+    "issue/{role}",
+    "sign/{role}",
+    "sign-verbatim/{role...}",
+    "issuer/{issuer_ref}/issue/{role}",
+    "issuer/{issuer_ref}/sign/{role}",
+    "issuer/{issuer_ref}/sign-verbatim/{role...}",
+    "issuer/{issuer_ref}/sign-intermediate",
+    "issuer/{issuer_ref}/sign-revocation-list",
+    "issuer/{issuer_ref}/sign-self-issued",
+    "root/sign-intermediate",
+    "root/sign-self-issued",
+    "root/generate/exported",
+    "root/rotate/exported",
+    "intermediate/generate/exported",
+    "issuers/generate/root/exported",
+    "issuers/generate/intermediate/exported",
+    "keys/generate/exported",
+])
 .with_periodic(revocation::periodic)
 .with_credentials(revocation::LEASE_HOOKS)
 .since(ClusterVersion::V4);

@@ -15,7 +15,7 @@ use tenure_core::types::ClusterVersion;
 
 pub use self::ca::NO_CA;
 use crate::{
-    backend::{Backend, Endpoint, MountKind},
+    backend::{Adapter, Availability, Backend, Endpoint, Migration, MountKind},
     join::joined,
     resource::{Configuration, Resource},
 };
@@ -24,10 +24,13 @@ use crate::{
 pub static BACKEND: Backend = Backend::new(
     "ssh",
     MountKind::Secrets,
+    Availability::AllNamespaces,
+    Migration::Adapted(Adapter::Ssh),
     "Signs OpenSSH certificates for users and hosts, within the limits of roles.",
     joined!(Endpoint, &[ca::ENDPOINTS, role::ENDPOINTS, sign::ENDPOINTS]),
 )
 .with_configuration(CONFIGURATION)
+.with_issuing_writes(&["issue/{role}", "sign/{role}"])
 .since(ClusterVersion::V5);
 
 const CONFIGURATION: Configuration = Configuration {

@@ -13,7 +13,7 @@ mod tests;
 
 pub(crate) use self::key::Key;
 use crate::{
-    backend::{Backend, Endpoint, MountKind, Verb},
+    backend::{Adapter, Availability, Backend, Endpoint, Migration, MountKind, Verb},
     declare::Declared,
     resource::{Configuration, Resource},
 };
@@ -22,6 +22,8 @@ use crate::{
 pub static BACKEND: Backend = Backend::new(
     "totp",
     MountKind::Secrets,
+    Availability::AllNamespaces,
+    Migration::Adapted(Adapter::Totp),
     "Generates time-based one-time passwords (TOTP) for accounts at other services. It \
          can also act as a provider, by generating keys for authenticator apps and \
          validating their codes. Each code is accepted only once.",

@@ -45,7 +45,9 @@ use self::{
     },
 };
 use crate::{
-    backend::{Backend, Endpoint, EndpointHandler, MountKind, Verb},
+    backend::{
+        Adapter, Availability, Backend, Endpoint, EndpointHandler, Migration, MountKind, Verb,
+    },
     fields::Field,
     limits::{TRANSIT_DATA_BYTES_MAX, TRANSIT_ENCRYPT_DATA_BYTES_MAX},
     resource::{Configuration, Resource},
@@ -100,12 +102,23 @@ const HMAC_FIELDS: &[Field] = &[INPUT, BATCH_INPUT, KEY_VERSION, HMAC_ALGORITHM]
 pub static BACKEND: Backend = Backend::new(
     "transit",
     MountKind::Secrets,
+    Availability::AllNamespaces,
+    Migration::Adapted(Adapter::Transit),
     "Encrypts, decrypts, signs, verifies and hashes data for clients, without storing \
          it. Keys are versioned: the latest version encrypts and signs, and older versions \
          can still decrypt and verify.",
     ENDPOINTS,
 )
 .with_configuration(CONFIGURATION)
+.with_issuing_writes(&[
+    "datakey/{kind}/{name}",
+    "decrypt/{name}",
+    "encrypt/{name}",
+    "hmac/{name...}",
+    "rewrap/{name}",
+    "sign/{name...}",
+    "verify/{name...}",
+])
 .with_periodic(rotate_due);
 
 const CONFIGURATION: Configuration = Configuration {

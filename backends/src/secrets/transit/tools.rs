@@ -8,18 +8,19 @@ use super::{
     random::{BYTES, SOURCE, random},
     unsupported,
 };
-use crate::backend::{Backend, Endpoint, MountKind};
+use crate::backend::{Availability, Backend, Endpoint, Migration, MountKind};
 use crate::resource::Configuration;
 
 /// The backend of `sys/tools`.
 pub static BACKEND: Backend = Backend::new(
     "tools",
     MountKind::Secrets,
+    Availability::AllNamespaces,
+    Migration::BuiltIn,
     "Computes hashes and generates random bytes. This backend is always mounted at sys/tools.",
     ENDPOINTS,
 )
-.with_configuration(Configuration::excluding(&["*"]))
-.built_in();
+.with_configuration(Configuration::excluding(&["*"]));
 
 const ENDPOINTS: &[Endpoint] = &[
     HASH,

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fmt};
 
 use serde::Deserialize;
 use serde_json::json;
+use tenure_backends::{AliasName, LoginSupport};
 use tenure_client::{Client, Code, Error, proto::WriteRequest};
 
 use crate::{failure::Failure, output::escape_controls};
@@ -27,11 +28,12 @@ struct Alias {
 
 impl Alias {
     fn describe(&self) -> String {
-        // An AppRole's alias is its role ID, which is a credential.
-        let name = if self.mount_type == "approle" {
-            "an AppRole"
-        } else {
-            &self.name
+        let name = match LoginSupport::for_type(&self.mount_type).map(|logins| logins.alias_name) {
+            Some(AliasName::RoleId) => "an AppRole",
+            Some(AliasName::StoredUser | AliasName::External) => &self.name,
+            None if matches!(self.mount_type.as_str(), "" | "token" | "ns_token") => &self.name,
+            // Its name may be a credential.
+            None => "a login of an unknown type",
         };
 
         format!("{name} at {}", self.mount_path)

@@ -58,7 +58,7 @@ impl<'a> Twin<'a> {
     async fn mount_every_backend(&mut self) {
         for backend in tenure_backends::ALL
             .iter()
-            .filter(|backend| !backend.built_in)
+            .filter(|backend| !backend.is_built_in())
         {
             let table = match backend.kind {
                 MountKind::Secrets => "mounts",

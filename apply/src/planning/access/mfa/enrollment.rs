@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_access_model::{AliasKey, alias_key, group_alias_key};
+use tenure_backends::AliasName;
 
 use super::{
     LabeledLines,
@@ -269,7 +270,7 @@ impl<'a> LossFinder<'a> {
         login.next_entity.is_none()
             && world.get(login.alias.address).is_some()
             && world.objects.contains_key(login.entity)
-            && world.method_type(&login.alias.address.mount) != "userpass"
+            && !world.has_alias_names(&login.alias.address.mount, AliasName::StoredUser)
     }
 
     fn naming_change(&self, login: &Login<'_>) -> Option<String> {
@@ -341,11 +342,18 @@ impl<'a> LossFinder<'a> {
     /// Returns whether the plan deletes a login's auth method, or its user with the password.
     fn is_removed(&self, login: &Login<'_>) -> bool {
         let mount = &login.alias.address.mount;
-        let user = format!("{mount}/users/{}", login.alias.text("name").to_lowercase());
+        let logins = self.after.world.logins(mount);
+        let users = logins.and_then(|logins| logins.user_directory);
+        let name = login.alias.text("name").to_lowercase();
+        let user = format!("{mount}/{}{name}", users.unwrap_or_default());
 
         match self.after.world.method_type(mount) {
             "" => true,
-            "userpass" => {
+            _ if self
+                .after
+                .world
+                .has_alias_names(mount, AliasName::StoredUser) =>
+            {
                 self.before.world.objects.contains_key(&user)
                     && !self.after.world.objects.contains_key(&user)
             }

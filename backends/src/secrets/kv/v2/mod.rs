@@ -21,7 +21,7 @@ use tenure_core::{
 use self::secret::VersionedSecret;
 use super::{list, record_change, scan, secret_path};
 use crate::{
-    backend::{Backend, Endpoint, MountKind, Verb},
+    backend::{Adapter, Availability, Backend, Endpoint, Migration, MountKind, Verb},
     fields::{
         Field,
         FieldKind::{Bool, Duration, Map, Number, Numbers, Object},
@@ -35,6 +35,8 @@ use crate::{
 pub static V2: Backend = Backend::new(
     "kv",
     MountKind::Secrets,
+    Availability::AllNamespaces,
+    Migration::Adapted(Adapter::Kv),
     "Stores secrets with their version history. Each write adds a version. Deleted \
          versions can be restored; destroyed versions cannot.",
     ENDPOINTS,
@@ -47,6 +49,7 @@ pub static V2: Backend = Backend::new(
     "metadata/*",
 ]))
 .with_version(2)
+.with_watch(&WATCH)
 .with_no_such_path(RequestError::new(
     ErrorKind::NotFound,
     "NOT_A_VERSIONED_PATH",
@@ -199,7 +202,7 @@ const ENDPOINTS: &[Endpoint] = &[
     ),
 ];
 
-pub(crate) static V2_WATCH: WatchSupport = WatchSupport {
+static WATCH: WatchSupport = WatchSupport {
     read_prefix: "data",
     list_prefix: "metadata",
     has_directories: true,

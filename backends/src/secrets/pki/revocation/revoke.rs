@@ -88,6 +88,7 @@ pub(in crate::secrets::pki) const LEASE_HOOKS: CredentialHooks = CredentialHooks
     ttls: |_, _, issued| Ok(issued),
     renew: None,
     revoke: |_, _| Ok(CredentialRevocation::Local(revoke_leased)),
+    repair_paths: &[],
     rotate: None,
 };
 

@@ -37,7 +37,7 @@ pub fn openapi_document(
     let mut prefixes: Vec<_> = mounts
         .iter()
         .map(|&(path, backend)| {
-            if generic_mount_paths && !backend.built_in {
+            if generic_mount_paths && !backend.is_built_in() {
                 (generic_prefix(backend), backend)
             } else {
                 (percent_encode(path, b"/"), backend)
@@ -88,7 +88,7 @@ fn describe_endpoints(backend: &Backend) -> Vec<EndpointDescription> {
 
 /// Returns the backends that can be mounted, with the `type` that selects each.
 fn mount_types() -> Vec<Value> {
-    let mountable = ALL.iter().filter(|backend| !backend.built_in);
+    let mountable = ALL.iter().filter(|backend| !backend.is_built_in());
     let types = mountable.map(|backend| {
         let (kind, name) = match backend.kind {
             MountKind::Auth => ("auth", backend.name.to_owned()),
