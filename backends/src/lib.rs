@@ -18,6 +18,7 @@ mod password_policy;
 mod plugin_reload;
 mod registry;
 pub mod secrets;
+pub mod system;
 mod x509;
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ mod exact_json;
 mod lease;
 mod lines;
 mod mfa;
+mod mount;
 mod namespace;
 mod policy;
 mod qr_code;
@@ -34,13 +35,12 @@ pub(crate) use self::{
     lease::{granted_report, lease_count_report, lease_report, leases_report},
     lines::{LineArgs, show_line},
     mfa::{enrollment_report, requirement_report},
+    mount::mounts_report,
     namespace::{namespace_label, namespace_report, namespaces_report},
     policy::{capabilities_report, explained_report, names_report, policy_report},
     quota::{lease_quotas_report, quota_config_report, rate_limits_report},
     role::{role_report, tokens_report, tree_report},
-    secret::{
-        data_report, detailed_keys_report, keys_report, kv_report, leased_report, mounts_report,
-    },
+    secret::{data_report, detailed_keys_report, keys_report, kv_report, leased_report},
     table::{columns, escape_controls, key_values, or_na},
     token::token_report,
     wrapped::wrapped_report,

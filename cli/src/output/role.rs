@@ -1,56 +1,25 @@
 //! Output for token roles and token lists.
 
 use serde_json::{Map, Value, json};
-use tenure_client::proto::{self, RoleTokenType};
+use tenure_backends::system::{render, token_role_fields};
+use tenure_client::proto;
 
 use super::{Envelope, Report, columns, key_values, plain, time, token::type_name};
 use crate::duration;
-
-/// Returns the name of a role's or auth method's token type.
-pub(super) fn token_kind(kind: i32) -> &'static str {
-    match RoleTokenType::try_from(kind) {
-        Ok(RoleTokenType::Service) => "service",
-        Ok(RoleTokenType::Batch) => "batch",
-        Ok(RoleTokenType::DefaultBatch) => "default-batch",
-        _ => "default-service",
-    }
-}
 
 /// Builds the output of `token role read`, with Vault's field names.
 pub(crate) fn role_report(
     role: &proto::TokenRole,
     request_id: Option<String>,
 ) -> Report<Envelope<Map<String, Value>, ()>> {
-    let mut data = Map::new();
-    for (key, value) in [
-        ("allowed_entity_aliases", json!(role.allowed_entity_aliases)),
-        ("allowed_policies", json!(role.allowed_policies)),
-        ("allowed_policies_glob", json!(role.allowed_policies_glob)),
-        ("disallowed_policies", json!(role.disallowed_policies)),
-        (
-            "disallowed_policies_glob",
-            json!(role.disallowed_policies_glob),
-        ),
-        ("name", json!(role.name)),
-        ("orphan", json!(role.orphan)),
-        ("path_suffix", json!(role.path_suffix)),
-        ("renewable", json!(role.renewable)),
-        ("token_bound_cidrs", json!(role.bound_cidrs)),
-        (
-            "token_explicit_max_ttl",
-            json!(seconds(&role.explicit_max_ttl)),
-        ),
-        ("token_no_default_policy", json!(role.no_default_policy)),
-        ("token_num_uses", json!(role.num_uses.unwrap_or(0))),
-        ("token_period", json!(seconds(&role.period))),
-        ("token_type", json!(token_kind(role.token_type))),
-    ] {
-        data.insert(key.to_owned(), value);
-    }
+    let mut data = render::token_role(role);
+    // The HTTP API omits this list if it is empty.
+    data.entry(token_role_fields::BOUND_CIDRS.name)
+        .or_insert(json!([]));
 
     let cell = |key: &str, value: &Value| match value {
         Value::String(text) if text.is_empty() => "n/a".to_owned(),
-        Value::Number(seconds) if matches!(key, "token_explicit_max_ttl" | "token_period") => {
+        Value::Number(seconds) if key.ends_with("explicit_max_ttl") || key.ends_with("period") => {
             seconds
                 .as_i64()
                 .map_or_else(|| plain(value), duration::format_seconds)
@@ -220,12 +189,14 @@ mod tests {
                 renewable: true,
                 period: duration_secs(3600),
                 num_uses: Some(2),
-                token_type: RoleTokenType::DefaultBatch.into(),
+                token_type: proto::RoleTokenType::DefaultBatch.into(),
                 ..Default::default()
             },
             None,
         );
         assert_eq!(report.fields["token_period"], json!(3600));
+        assert_eq!(report.fields["period"], json!(3600));
+        assert_eq!(report.fields["token_bound_cidrs"], json!([]));
         assert_eq!(report.fields["token_type"], json!("default-batch"));
         assert!(
             report.table.contains("token_period                1h\n"),

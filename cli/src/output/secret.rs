@@ -1,4 +1,4 @@
-//! Output for secrets, key lists and mounts.
+//! Output for secrets and key lists.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use tenure_client::proto;
 
 use super::{
     Envelope, ExactJson, FieldLookup, Fields, Report, columns, exact_json::DEPTH_MAX, key_values,
-    or_na, plain, role::token_kind,
+    or_na,
 };
 use crate::{duration, failure::Failure};
 
@@ -234,117 +234,6 @@ pub(crate) fn detailed_keys_report(
         fields,
         warnings: Vec::new(),
     }
-}
-
-/// Builds the output of `secrets list` and `auth list`.
-pub(crate) fn mounts_report(
-    mounts: &[proto::MountInfo],
-    detailed: bool,
-) -> Report<Map<String, Value>> {
-    let document = mounts.iter().map(|mount| {
-        let options = (!mount.options.is_empty()).then_some(&mount.options);
-        let mut entry = json!({
-            "accessor": mount.accessor,
-            "config": {
-                "default_lease_ttl": ttls(mount)[0],
-                "force_no_cache": mount.force_no_cache,
-                "max_lease_ttl": ttls(mount)[1],
-            },
-            "description": mount.description,
-            "external_entropy_access": mount.external_entropy_access,
-            "local": mount.local,
-            "options": options,
-            "seal_wrap": mount.seal_wrap,
-            "type": mount.r#type,
-            "uuid": mount.uuid,
-        });
-
-        if let Some(kind) = token_type(mount) {
-            entry["config"]["token_type"] = kind.into();
-        }
-        if mount.case_insensitive_aliases {
-            entry["config"]["case_insensitive_aliases"] = true.into();
-        }
-        if !mount.listing_visibility.is_empty() {
-            entry["config"]["listing_visibility"] = json!(mount.listing_visibility);
-        }
-        for (field, names) in [
-            (
-                "passthrough_request_headers",
-                &mount.passthrough_request_headers,
-            ),
-            ("allowed_response_headers", &mount.allowed_response_headers),
-        ] {
-            if !names.is_empty() {
-                entry["config"][field] = json!(names);
-            }
-        }
-
-        (mount.path.clone(), entry)
-    });
-    let document: Map<_, _> = document.collect();
-
-    let rows: Vec<_> = mounts
-        .iter()
-        .map(|mount| mount_cells(mount, detailed))
-        .collect();
-    let header: Vec<_> = rows
-        .first()
-        .into_iter()
-        .flatten()
-        .map(|(title, _)| *title)
-        .collect();
-    let rows = rows
-        .into_iter()
-        .map(|row| row.into_iter().map(|(_, cell)| cell).collect());
-
-    Report {
-        table: columns(&header, &rows.collect::<Vec<_>>()),
-        fields: document.clone(),
-        document,
-        warnings: Vec::new(),
-    }
-}
-
-/// Returns the mount's default and maximum TTL in seconds. 0 means the system setting.
-fn ttls(mount: &proto::MountInfo) -> [i64; 2] {
-    let config = mount.config.unwrap_or_default();
-    let ttls = [config.default_lease_ttl, config.max_lease_ttl];
-    ttls.map(|ttl| ttl.map_or(0, |ttl| ttl.seconds))
-}
-
-/// Returns the token type of an auth method, or `None` if the mount has none.
-fn token_type(mount: &proto::MountInfo) -> Option<&'static str> {
-    let kind = mount.config.unwrap_or_default().token_type;
-    (kind != i32::from(proto::RoleTokenType::Unspecified)).then(|| token_kind(kind))
-}
-
-/// Returns the table cells of a mount, with their column titles.
-fn mount_cells(mount: &proto::MountInfo, detailed: bool) -> Vec<(&'static str, String)> {
-    let ttl = |seconds| match seconds {
-        0 => "system".to_owned(),
-        seconds => duration::format_seconds(seconds),
-    };
-
-    let mut cells = vec![
-        ("Path", mount.path.clone()),
-        ("Type", mount.r#type.clone()),
-        ("Accessor", mount.accessor.clone()),
-    ];
-    if detailed {
-        let [default, max] = ttls(mount);
-        cells.extend([("Default TTL", ttl(default)), ("Max TTL", ttl(max))]);
-        cells.extend(token_type(mount).map(|kind| ("Token Type", kind.to_owned())));
-        cells.push(("Options", plain(&json!(mount.options))));
-    }
-    cells.push(("Description", or_na(&mount.description)));
-    if detailed {
-        cells.push(("UUID", mount.uuid.clone()));
-        cells.push(("Local", mount.local.to_string()));
-        cells.push(("Seal Wrap", mount.seal_wrap.to_string()));
-    }
-
-    cells
 }
 
 #[cfg(test)]

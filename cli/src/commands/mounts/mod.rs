@@ -8,7 +8,7 @@ mod settings;
 mod tune;
 
 use clap::{Args, Subcommand};
-use tenure_client::{Error, proto};
+use tenure_client::Error;
 
 use self::kind::AUTH_PREFIX;
 pub(super) use self::kind::Kind;
@@ -106,16 +106,10 @@ async fn list(kind: Kind, args: ListArgs, context: &mut Context<'_>) -> Result<u
         Kind::Auth => client.list_auth_methods().await,
     };
 
-    let mounts = mounts.map_err(failed)?.into_iter().filter_map(|mount| {
-        let path = match (kind, mount.path.strip_prefix(AUTH_PREFIX)) {
-            (Kind::Auth, Some(path)) => path.to_owned(),
-            (Kind::Secrets, None) => mount.path.clone(),
-            _ => return None,
-        };
-        Some(proto::MountInfo { path, ..mount })
-    });
+    let mut mounts = mounts.map_err(failed)?;
+    mounts.retain(|mount| mount.path.starts_with(AUTH_PREFIX) == matches!(kind, Kind::Auth));
 
-    let report = mounts_report(&mounts.collect::<Vec<_>>(), args.detailed);
+    let report = mounts_report(&mounts, args.detailed);
     args.common
         .output
         .show(&report, context.env, context.console)?;

@@ -25,7 +25,6 @@ mod leases;
 mod locked_users;
 mod logical;
 mod metrics;
-mod mount_fields;
 mod mounts;
 mod namespaces;
 mod ocsp;

@@ -9,6 +9,7 @@ use tenure_backends::{
         Field,
         FieldKind::{Bool, Text},
     },
+    system::{mount_fields as field, render},
     unsupported::Unsupported,
 };
 use tenure_proto::v1;
@@ -17,11 +18,9 @@ use super::{
     HttpCall,
     body::Input,
     fields::Fields,
-    mount_fields::{self as field, lease_ttl},
     reply::Reply,
     route::{LOGICAL, Route, delete, help, read, write},
-    seconds,
-    token_roles::{role_token_type, texts, token_type},
+    token_roles::{role_token_type, texts},
     unsupported,
 };
 use crate::error::Error;
@@ -71,34 +70,16 @@ fn audit_keys(fields: &Fields, list: &Field) -> Result<Option<v1::AuditKeys>, Er
     Ok(fields.list(list)?.map(|keys| v1::AuditKeys { keys }))
 }
 
-/// Returns the settings that a response includes only when they are set.
-fn optional_settings(mount: &v1::MountInfo) -> impl Iterator<Item = (&'static str, Value)> {
-    let lists = [
-        (
-            field::AUDIT_REQUEST_KEYS,
-            &mount.audit_non_hmac_request_keys,
-        ),
-        (
-            field::AUDIT_RESPONSE_KEYS,
-            &mount.audit_non_hmac_response_keys,
-        ),
-        (field::REQUEST_HEADERS, &mount.passthrough_request_headers),
-        (field::RESPONSE_HEADERS, &mount.allowed_response_headers),
-    ];
-    let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
-
-    let visibility = Some(&mount.listing_visibility)
-        .filter(|text| !text.is_empty())
-        .map(|text| (field::LISTING_VISIBILITY, json!(text)));
-    let alias_case = mount
-        .case_insensitive_aliases
-        .then_some((field::CASE_INSENSITIVE_ALIASES, json!(true)));
-
-    lists
-        .map(|(list, names)| (list, json!(names)))
-        .chain(visibility)
-        .chain(alias_case)
-        .map(|(setting, value)| (setting.name, value))
+/// Returns a mount's default or maximum TTL. As in Vault and OpenBao, `system` means 0.
+pub(super) fn lease_ttl(
+    fields: &Fields,
+    ttl: &Field,
+) -> Result<Option<prost_types::Duration>, Error> {
+    if fields.text(ttl).is_ok_and(|text| text == field::SYSTEM_TTL) {
+        Ok(Some(prost_types::Duration::default()))
+    } else {
+        fields.duration(ttl)
+    }
 }
 
 fn lockout_config(lockout: Fields) -> Result<v1::UserLockoutConfig, Error> {
@@ -320,7 +301,7 @@ impl HttpCall for v1::GetMountRequest {
                 data["path"] = path.into();
                 Reply::data(data)
             }
-            TUNE | AUTH_TUNE => object_reply(tuning(&mount)),
+            TUNE | AUTH_TUNE => object_reply(render::tuning(&mount)),
             _ => object_reply(mount_json(mount)),
         }
     }
@@ -362,98 +343,18 @@ pub(super) fn object_reply(value: Value) -> Reply {
     }
 }
 
-/// Returns the options without kv's default version, as Vault does: Terraform would report a
-/// default as drift.
-fn configured_options(mount: &v1::MountInfo) -> Option<Value> {
-    let mut options = mount.options.clone();
-    if mount.default_version {
-        options.remove("version");
-    }
-    (!options.is_empty()).then(|| json!(options))
-}
-
-/// Formats a mount as Vault and OpenBao do. A TTL of 0 means the system default.
+/// Formats a mount, with the fields that describe Vault's plugins.
 fn mount_json(mount: v1::MountInfo) -> Value {
-    let config = mount.config.unwrap_or_default();
-    let options = configured_options(&mount);
-    let mut config_json = json!({
-        field::DEFAULT_LEASE_TTL.name: seconds(config.default_lease_ttl.as_ref()),
-        field::FORCE_NO_CACHE.name: mount.force_no_cache,
-        field::MAX_LEASE_TTL.name: seconds(config.max_lease_ttl.as_ref()),
-    });
-
-    if is_auth(&mount.path) {
-        config_json[field::TOKEN_TYPE.name] = token_type(config.token_type).into();
-    }
-    if let Some(lockout) = &mount.user_lockout_config {
-        config_json[field::LOCKOUT.name] = lockout_json(lockout).into();
-    }
-    for (name, value) in optional_settings(&mount) {
-        config_json[name] = value;
-    }
-
     let is_built_in = BUILT_IN_TYPES.contains(&mount.r#type.as_str());
-    let mut entry = json!({
-        "accessor": mount.accessor,
-        field::CONFIG.name: config_json,
-        field::DESCRIPTION.name: mount.description,
-        field::EXTERNAL_ENTROPY_ACCESS.name: mount.external_entropy_access,
-        field::LOCAL.name: mount.local,
-        field::OPTIONS.name: options,
-        "plugin_version": "",
-        "running_plugin_version": concat!("v", env!("CARGO_PKG_VERSION"), "+builtin.tenure"),
-        "running_sha256": "",
-        field::SEAL_WRAP.name: mount.seal_wrap,
-        field::TYPE.name: if mount.type_alias.is_empty() { mount.r#type } else { mount.type_alias },
-        "uuid": mount.uuid,
-    });
+
+    let mut entry = render::mount(&mount);
+    entry["plugin_version"] = "".into();
+    entry["running_plugin_version"] =
+        concat!("v", env!("CARGO_PKG_VERSION"), "+builtin.tenure").into();
+    entry["running_sha256"] = "".into();
     if !is_built_in {
         entry["deprecation_status"] = "supported".into();
     }
 
     entry
-}
-
-/// Formats the lockout settings. In responses, their names have a prefix.
-fn lockout_json(lockout: &v1::UserLockoutConfig) -> Map<String, Value> {
-    let reset = seconds(lockout.lockout_counter_reset_duration.as_ref());
-    let settings: [(Field, Value); 4] = [
-        (field::LOCKOUT_THRESHOLD, lockout.lockout_threshold().into()),
-        (
-            field::LOCKOUT_DURATION,
-            seconds(lockout.lockout_duration.as_ref()).into(),
-        ),
-        (field::LOCKOUT_RESET, reset.into()),
-        (field::LOCKOUT_DISABLE, lockout.lockout_disable().into()),
-    ];
-    Map::from_iter(settings.map(|(setting, value)| (format!("user_{}", setting.name), value)))
-}
-
-/// Formats a mount's tuning, with the effective TTLs.
-fn tuning(mount: &v1::MountInfo) -> Value {
-    let effective = mount.effective.unwrap_or_default();
-    let mut tuning = json!({
-        field::DEFAULT_LEASE_TTL.name: seconds(effective.default_lease_ttl.as_ref()),
-        field::DESCRIPTION.name: mount.description,
-        field::FORCE_NO_CACHE.name: mount.force_no_cache,
-        field::MAX_LEASE_TTL.name: seconds(effective.max_lease_ttl.as_ref()),
-    });
-
-    if is_auth(&mount.path) {
-        tuning[field::TOKEN_TYPE.name] = token_type(effective.token_type).into();
-    }
-    if let (Value::Object(tuning), Some(lockout)) = (&mut tuning, &mount.user_lockout_config) {
-        tuning.extend(lockout_json(lockout));
-    }
-    for (name, value) in optional_settings(mount) {
-        tuning[name] = value;
-    }
-    if mount.external_entropy_access {
-        tuning[field::EXTERNAL_ENTROPY_ACCESS.name] = true.into();
-    }
-    if let Some(options) = configured_options(mount) {
-        tuning[field::OPTIONS.name] = options;
-    }
-
-    tuning
 }

@@ -1,8 +1,15 @@
 //! HTTP routes for token roles (`auth/token/roles/…`), token tuning (`sys/auth/token/tune`), and
 //! the token and lease tidy endpoints.
 
-use serde_json::{Value, json};
-use tenure_backends::{fields::Field, unsupported::Unsupported};
+use serde_json::json;
+use tenure_backends::{
+    fields::Field,
+    system::{
+        mount_fields::{DEFAULT_LEASE_TTL, MAX_LEASE_TTL},
+        render, token_role_fields as role,
+    },
+    unsupported::Unsupported,
+};
 use tenure_core::types::limits::PAGE_ROWS_MAX;
 use tenure_proto::v1::{self, RoleTokenType as Kind};
 
@@ -10,13 +17,10 @@ use super::{
     HttpCall,
     body::Input,
     fields::Fields,
-    mount_fields::{DEFAULT_LEASE_TTL, MAX_LEASE_TTL, lease_ttl},
-    mounts::object_reply,
+    mounts::{lease_ttl, object_reply},
     reply::Reply,
     route::{Route, delete, list, read, write},
-    seconds,
-    token_fields::role,
-    unsupported,
+    seconds, unsupported,
 };
 use crate::error::Error;
 
@@ -74,16 +78,6 @@ pub(super) fn role_token_type(text: &str) -> Kind {
     }
 }
 
-/// Formats a `token_type` value.
-pub(super) fn token_type(number: i32) -> &'static str {
-    match Kind::try_from(number) {
-        Ok(Kind::Service) => "service",
-        Ok(Kind::Batch) => "batch",
-        Ok(Kind::DefaultBatch) => "default-batch",
-        _ => "default-service",
-    }
-}
-
 impl HttpCall for v1::ReadTokenRoleRequest {
     const ROUTES: &'static [Route] = &[read(ROLE)];
 
@@ -92,44 +86,7 @@ impl HttpCall for v1::ReadTokenRoleRequest {
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        let stored = response.role.unwrap_or_default();
-        let mut data = json!({ "name": stored.name });
-        let mut set = |field: Field, value: Value| {
-            for spelling in field.spellings() {
-                data[spelling.name] = value.clone();
-            }
-        };
-
-        set(
-            role::ALLOWED_ENTITY_ALIASES,
-            stored.allowed_entity_aliases.into(),
-        );
-        set(role::ALLOWED_POLICIES, stored.allowed_policies.into());
-        set(role::DISALLOWED_POLICIES, stored.disallowed_policies.into());
-        set(
-            role::ALLOWED_POLICIES_GLOB,
-            stored.allowed_policies_glob.into(),
-        );
-        set(
-            role::DISALLOWED_POLICIES_GLOB,
-            stored.disallowed_policies_glob.into(),
-        );
-        set(role::ORPHAN, stored.orphan.into());
-        set(role::RENEWABLE, stored.renewable.into());
-        set(role::PATH_SUFFIX, stored.path_suffix.into());
-        set(role::PERIOD, seconds(stored.period.as_ref()).into());
-        set(
-            role::EXPLICIT_MAX_TTL,
-            seconds(stored.explicit_max_ttl.as_ref()).into(),
-        );
-        set(role::NUM_USES, stored.num_uses.unwrap_or(0).into());
-        set(role::NO_DEFAULT_POLICY, stored.no_default_policy.into());
-        set(role::TOKEN_TYPE, token_type(stored.token_type).into());
-        if !stored.bound_cidrs.is_empty() {
-            set(role::BOUND_CIDRS, stored.bound_cidrs.into());
-        }
-
-        Reply::data(data)
+        Reply::data(render::token_role(&response.role.unwrap_or_default()).into())
     }
 }
 

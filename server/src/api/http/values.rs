@@ -1,9 +1,6 @@
 //! Converts values to the JSON forms that Vault and OpenBao use.
 
-/// Returns a duration in seconds, or 0 if it is absent, which means no expiry in Vault and OpenBao.
-pub fn seconds(duration: Option<&prost_types::Duration>) -> i64 {
-    duration.map_or(0, |duration| duration.seconds)
-}
+pub use tenure_backends::system::render::seconds;
 
 /// Replaces an empty array or object with `null`, as Vault and OpenBao do.
 pub fn null_if_empty(value: serde_json::Value) -> serde_json::Value {

@@ -1,22 +1,20 @@
 //! The fields that enable and tune a mount. In a tune request, omitted fields keep their values.
 
-use tenure_backends::{
+#![expect(missing_docs, reason = "each field has its help text")]
+
+use tenure_core::types::ClusterVersion;
+
+use super::token_role_fields::{TOKEN_TYPE_NAME, TOKEN_TYPES};
+use crate::{
     Comparison,
     fields::{
         Field,
         FieldKind::{Bool, Choice, Duration, Map, Number, StringList, Text},
     },
 };
-use tenure_core::types::ClusterVersion;
-
-use super::{
-    fields::Fields,
-    token_fields::{TOKEN_TYPE_NAME, TOKEN_TYPES},
-};
-use crate::error::Error;
 
 /// The value of a TTL that selects the system's.
-const SYSTEM_TTL: &str = "system";
+pub const SYSTEM_TTL: &str = "system";
 
 /// Declares a list of field or header names. Terraform sends `[""]` for an empty list.
 const fn names(name: &'static str, help: &'static str) -> Field {
@@ -202,12 +200,3 @@ pub const TUNING: &[Field] = &[
     LOCAL,
     EXTERNAL_ENTROPY_ACCESS,
 ];
-
-/// Returns a mount's default or maximum TTL. As in Vault and OpenBao, `system` means 0.
-pub fn lease_ttl(fields: &Fields, field: &Field) -> Result<Option<prost_types::Duration>, Error> {
-    if fields.text(field).is_ok_and(|text| text == SYSTEM_TTL) {
-        Ok(Some(prost_types::Duration::default()))
-    } else {
-        fields.duration(field)
-    }
-}
