@@ -202,6 +202,15 @@ fn is_typed(service: &str, method: &str) -> bool {
     }
 }
 
+/// Returns whether a message has the field `request_id`.
+fn has_request_id(public: &FileDescriptorSet, name: &str) -> bool {
+    let messages = public.file.iter().flat_map(|file| &file.message_type);
+    messages
+        .filter(|message| message.name() == name)
+        .flat_map(|message| &message.field)
+        .any(|field| field.name() == "request_id")
+}
+
 /// Generates an `impl Rpc` for each request, and macros that list the unary requests.
 fn generate_rpc_impls(public: &FileDescriptorSet) -> String {
     let mut impls = String::new();
@@ -217,12 +226,18 @@ fn generate_rpc_impls(public: &FileDescriptorSet) -> String {
                 let message = |full: &str| full.rsplit('.').next().unwrap_or(full).to_owned();
                 let request = message(method.input_type());
                 let answer = message(method.output_type());
+                let request_id = if has_request_id(public, &request) {
+                    "fn request_id(&self) -> &str { &self.request_id }"
+                } else {
+                    ""
+                };
 
                 impls += &format!(
                     "impl crate::Rpc for {request} {{
                         const METHOD: &'static str = \"/{package}.{service}/{method_name}\";
                         const MESSAGE: &'static str = \"{package}.{request}\";
                         type Answer = {answer};
+                        {request_id}
                     }}\n"
                 );
 

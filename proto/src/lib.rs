@@ -39,6 +39,11 @@ pub trait Rpc: prost::Message + Default + Clone + 'static {
     const MESSAGE: &'static str;
     /// The response message. For a streaming RPC, one message of the stream.
     type Answer: prost::Message + Default + 'static;
+
+    /// Returns the ID that makes retries idempotent, or an empty string if the request has none.
+    fn request_id(&self) -> &str {
+        ""
+    }
 }
 
 /// The public services: tokens, leases, secrets, mounts, seal, cluster.

@@ -11,7 +11,10 @@ use super::{
 };
 use crate::{
     error::Error,
-    pipeline::{Access, Call, Planned, Scope, UnauthenticatedPlan, UnauthenticatedScope},
+    pipeline::{
+        Access, Call, ListCall, ListHooks, Planned, Scope, UnauthenticatedPlan,
+        UnauthenticatedScope,
+    },
 };
 
 impl Call for v1::LoginRequest {
@@ -65,6 +68,7 @@ impl Call for v1::LoginRequest {
 impl Call for v1::ListLockedUsersRequest {
     const ACCESS: Access = Access::Read;
     const IN_NAMESPACES: bool = true;
+    const LIST: Option<ListHooks<Self>> = Self::HOOKS;
     type Action = ManageLockedUsers;
 
     fn action(&self) -> Result<ManageLockedUsers, Error> {
@@ -97,11 +101,11 @@ impl Call for v1::ListLockedUsersRequest {
             next_page_token,
         }))
     }
-
-    pagination!(users, |user| {
-        format!("{}/{}", user.mount_accessor, user.alias_identifier)
-    });
 }
+
+pagination!(v1::ListLockedUsersRequest, users, |user| {
+    format!("{}/{}", user.mount_accessor, user.alias_identifier)
+});
 
 impl Call for v1::UnlockUserRequest {
     const ACCESS: Access = Access::Write;

@@ -27,7 +27,7 @@ use crate::{
     error::Error,
     expiration::expiration_hold,
     instance::Instance,
-    pipeline::{Access, Call, Effect, EffectContext, Planned, Scope},
+    pipeline::{Access, Call, Effect, EffectContext, ListCall, ListHooks, Planned, Scope},
     seal,
     state::StateView,
 };
@@ -107,6 +107,7 @@ impl UnauthenticatedCall for v1::JoinRequest {
 
 impl Call for v1::ListVersionsRequest {
     const ACCESS: Access = Access::Read;
+    const LIST: Option<ListHooks<Self>> = Self::HOOKS;
     type Action = Administer;
 
     fn action(&self) -> Result<Administer, Error> {
@@ -135,9 +136,9 @@ impl Call for v1::ListVersionsRequest {
             next_page_token: page_token(next.as_deref().map(str::as_bytes)),
         }))
     }
-
-    pagination!(versions, |run| run.version.clone());
 }
+
+pagination!(v1::ListVersionsRequest, versions, |run| run.version.clone());
 
 impl Call for v1::GetMetricsRequest {
     const ACCESS: Access = Access::Local;

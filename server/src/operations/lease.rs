@@ -58,10 +58,6 @@ impl Call for v1::GrantLeaseRequest {
             },
         ))
     }
-
-    fn request_id(&self) -> &str {
-        &self.request_id
-    }
 }
 
 impl Call for v1::LookupLeaseRequest {

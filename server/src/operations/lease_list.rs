@@ -18,13 +18,13 @@ use super::{
 };
 use crate::{
     error::Error,
-    pipeline::{Access, Call, ListWindow, Planned, Scope},
+    pipeline::{Access, Call, ListCall, ListHooks, ListWindow, Planned, Scope},
 };
 
 impl Call for v1::ListLeasesRequest {
     const ACCESS: Access = Access::Read;
     type Action = ListLeases;
-    const IS_LIST: bool = true;
+    const LIST: Option<ListHooks<Self>> = Self::HOOKS;
     const IN_NAMESPACES: bool = true;
 
     fn runs_in_closing_namespace(&self, _context: Context<'_>) -> bool {
@@ -46,7 +46,9 @@ impl Call for v1::ListLeasesRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         list_page(self, permit, scope, lease::list)
     }
+}
 
+impl ListCall for v1::ListLeasesRequest {
     fn plan_reduced(
         &self,
         permit: &Permit<'_, ListLeases>,
@@ -118,7 +120,7 @@ impl Call for v1::ListLeasesRequest {
 impl Call for v1::CountLeasesRequest {
     const ACCESS: Access = Access::Read;
     type Action = ListLeases;
-    const IS_LIST: bool = true;
+    const LIST: Option<ListHooks<Self>> = Self::HOOKS;
     const IN_NAMESPACES: bool = true;
 
     fn runs_in_closing_namespace(&self, _context: Context<'_>) -> bool {
@@ -172,7 +174,9 @@ impl Call for v1::CountLeasesRequest {
             own_leases_only: !permit.has_sudo(),
         }))
     }
+}
 
+impl ListCall for v1::CountLeasesRequest {
     fn next_page(&self, response: &Self::Answer) -> Option<Self> {
         let page_token = response.next_page_token.clone();
         (!page_token.is_empty()).then(|| Self {

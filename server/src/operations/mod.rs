@@ -3,67 +3,72 @@
 //! the commit, such as sealing). Method names, response types and the list of calls are generated
 //! from the proto definitions.
 
-/// Implements the pagination methods of `Call` for a simple list. `$rows` is the response's list
-/// field, and `$name` returns the name of a row. `$details` is a map from names to details, which
-/// must never describe a name that the list omits.
+/// Implements `ListCall` for a simple list. `$rows` is the response's list field, and `$name`
+/// returns the name of a row. `$details` is a map from names to details, which must never describe
+/// a name that the list omits. Further methods follow in braces.
 macro_rules! pagination {
-    ($rows:ident, $name:expr $(, $details:ident)?) => {
-        const IS_LIST: bool = true;
+    ($call:ty, $rows:ident, $name:expr $(, $details:ident)? $(; { $($methods:tt)* })?) => {
+        // Without it, policies' constraints on the list would not be enforced.
+        const _: () = assert!(<$call as $crate::pipeline::Call>::LIST.is_some());
 
-        fn next_page(&self, response: &Self::Answer) -> Option<Self> {
-            let page_token = response.next_page_token.clone();
-            (!page_token.is_empty()).then(|| Self {
-                page_token,
-                ..self.clone()
-            })
-        }
+        impl $crate::pipeline::ListCall for $call {
+            fn next_page(&self, response: &Self::Answer) -> Option<Self> {
+                let page_token = response.next_page_token.clone();
+                (!page_token.is_empty()).then(|| Self {
+                    page_token,
+                    ..self.clone()
+                })
+            }
 
-        fn append(response: &mut Self::Answer, page: Self::Answer) -> usize {
-            response.$rows.extend(page.$rows);
-            $(
-                response.$details.extend(page.$details);
+            fn append(response: &mut Self::Answer, page: Self::Answer) -> usize {
+                response.$rows.extend(page.$rows);
+                $(
+                    response.$details.extend(page.$details);
 
-                // Details are complete or absent.
-                let mut warnings = response.warnings.iter().chain(&page.warnings);
-                if warnings.any(|warning| warning == $crate::operations::DETAILS_OMITTED) {
+                    // Details are complete or absent.
+                    let mut warnings = response.warnings.iter().chain(&page.warnings);
+                    if warnings.any(|warning| warning == $crate::operations::DETAILS_OMITTED) {
+                        $crate::operations::omit_details(&mut response.$details, &mut response.warnings);
+                    }
+                )?
+                response.next_page_token = page.next_page_token;
+                response.$rows.len()
+            }
+
+            $(fn omit_details(&self, response: &mut Self::Answer) {
+                // Elsewhere, as in `detailed-metadata/`, the details are the purpose of the list.
+                if self.path.trim_start_matches('/').starts_with("identity/") {
                     $crate::operations::omit_details(&mut response.$details, &mut response.warnings);
                 }
-            )?
-            response.next_page_token = page.next_page_token;
-            response.$rows.len()
-        }
+            })?
 
-        $(fn omit_details(&self, response: &mut Self::Answer) {
-            // Elsewhere, as in `detailed-metadata/`, the details are the purpose of the list.
-            if self.path.trim_start_matches('/').starts_with("identity/") {
-                $crate::operations::omit_details(&mut response.$details, &mut response.warnings);
+            fn retain_window(
+                &self,
+                response: &mut Self::Answer,
+                window: &$crate::pipeline::ListWindow,
+            ) {
+                response.next_page_token = window.apply(&mut response.$rows, $name);
+                $($crate::operations::retain_details(&response.$rows, &mut response.$details);)?
             }
-        })?
 
-        fn retain_window(
-            &self,
-            response: &mut Self::Answer,
-            window: &$crate::pipeline::ListWindow,
-        ) {
-            response.next_page_token = window.apply(&mut response.$rows, $name);
-            $($crate::operations::retain_details(&response.$rows, &mut response.$details);)?
-        }
+            fn with_page_size(&self, rows: u32) -> Option<Self> {
+                Some(Self {
+                    page_size: $crate::operations::convert::capped_page_size(self.page_size, rows),
+                    ..self.clone()
+                })
+            }
 
-        fn with_page_size(&self, rows: u32) -> Option<Self> {
-            Some(Self {
-                page_size: $crate::operations::convert::capped_page_size(self.page_size, rows),
-                ..self.clone()
-            })
-        }
+            fn filter_names(
+                &self,
+                response: &mut Self::Answer,
+                is_visible: &dyn Fn(&str) -> bool,
+            ) -> bool {
+                $crate::pipeline::ListWindow::retain_visible(&mut response.$rows, $name, is_visible);
+                $($crate::operations::retain_details(&response.$rows, &mut response.$details);)?
+                true
+            }
 
-        fn filter_names(
-            &self,
-            response: &mut Self::Answer,
-            is_visible: &dyn Fn(&str) -> bool,
-        ) -> bool {
-            $crate::pipeline::ListWindow::retain_visible(&mut response.$rows, $name, is_visible);
-            $($crate::operations::retain_details(&response.$rows, &mut response.$details);)?
-            true
+            $($($methods)*)?
         }
     };
 }

@@ -94,10 +94,6 @@ impl Call for v1::MountRequest {
             },
         ))
     }
-
-    fn request_id(&self) -> &str {
-        &self.request_id
-    }
 }
 
 impl Call for v1::UnmountRequest {

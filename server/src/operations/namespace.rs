@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    pipeline::{Access, Call, CallResponse, Planned, Scope},
+    pipeline::{Access, Call, CallResponse, ListCall, ListHooks, Planned, Scope},
     random::SystemRandom,
 };
 
@@ -121,6 +121,7 @@ impl Call for v1::ReadNamespaceRequest {
 impl Call for v1::ListNamespacesRequest {
     const ACCESS: Access = Access::Read;
     const IN_NAMESPACES: bool = true;
+    const LIST: Option<ListHooks<Self>> = Self::HOOKS;
     type Action = ListNamespaces;
 
     fn action(&self) -> Result<ListNamespaces, Error> {
@@ -139,17 +140,18 @@ impl Call for v1::ListNamespacesRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         page(permit, scope, &self.page_token, self.page_size).map(Planned::read_only)
     }
+}
 
+pagination!(v1::ListNamespacesRequest, namespaces, |info| info.relative_path.clone(); {
     fn omit_details(&self, response: &mut Self::Answer) {
         omit_metadata(&mut response.namespaces, &mut response.warnings);
     }
-
-    pagination!(namespaces, |info| info.relative_path.clone());
-}
+});
 
 impl Call for v1::ScanNamespacesRequest {
     const ACCESS: Access = Access::Read;
     const IN_NAMESPACES: bool = true;
+    const LIST: Option<ListHooks<Self>> = Self::HOOKS;
     type Action = ListNamespaces;
 
     fn action(&self) -> Result<ListNamespaces, Error> {
@@ -169,13 +171,13 @@ impl Call for v1::ScanNamespacesRequest {
             warnings: Vec::new(),
         }))
     }
+}
 
+pagination!(v1::ScanNamespacesRequest, namespaces, |info| info.relative_path.clone(); {
     fn omit_details(&self, response: &mut Self::Answer) {
         omit_metadata(&mut response.namespaces, &mut response.warnings);
     }
-
-    pagination!(namespaces, |info| info.relative_path.clone());
-}
+});
 
 impl Call for v1::DeleteNamespaceRequest {
     const ACCESS: Access = Access::Write;

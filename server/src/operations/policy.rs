@@ -24,7 +24,7 @@ use super::{
 use crate::{
     error::Error,
     limits::{CAPABILITY_PATHS_INLINE_MAX, POLICY_CHECKS_MAX, UNPRIVILEGED_DRAFT_BYTES_MAX},
-    pipeline::{Access, Call, Planned, Scope},
+    pipeline::{Access, Call, ListCall, ListHooks, Planned, Scope},
     random::SystemRandom,
 };
 
@@ -90,6 +90,7 @@ impl Call for v1::ReadPolicyRequest {
 impl Call for v1::ListPoliciesRequest {
     const ACCESS: Access = Access::Read;
     const IN_NAMESPACES: bool = true;
+    const LIST: Option<ListHooks<Self>> = Self::HOOKS;
     type Action = ListPolicies;
 
     fn action(&self) -> Result<ListPolicies, Error> {
@@ -110,9 +111,9 @@ impl Call for v1::ListPoliciesRequest {
             next_page_token: page_token(page.next.as_ref().map(|next| next.as_bytes().as_slice())),
         }))
     }
-
-    pagination!(names, String::clone);
 }
+
+pagination!(v1::ListPoliciesRequest, names, String::clone);
 
 impl Call for v1::DeletePolicyRequest {
     const ACCESS: Access = Access::Write;

@@ -15,7 +15,7 @@ use tenure_proto::v1;
 use super::convert::{duration, page_rows, page_start, page_token, ttl};
 use crate::{
     error::Error,
-    pipeline::{Access, Call, Planned, Scope},
+    pipeline::{Access, Call, ListCall, ListHooks, Planned, Scope},
     random::SystemRandom,
 };
 
@@ -98,6 +98,7 @@ impl Call for v1::ReadRateLimitRequest {
 
 impl Call for v1::ListRateLimitsRequest {
     const ACCESS: Access = Access::Read;
+    const LIST: Option<ListHooks<Self>> = Self::HOOKS;
     type Action = ListRateLimits;
 
     fn action(&self) -> Result<ListRateLimits, Error> {
@@ -117,9 +118,11 @@ impl Call for v1::ListRateLimitsRequest {
             next_page_token: next_page_token(page.next.as_ref()),
         }))
     }
-
-    pagination!(limits, |limit| limit.name.clone());
 }
+
+pagination!(v1::ListRateLimitsRequest, limits, |limit| limit
+    .name
+    .clone());
 
 impl Call for v1::DeleteRateLimitRequest {
     const ACCESS: Access = Access::Write;
@@ -259,6 +262,7 @@ impl Call for v1::ReadLeaseCountRequest {
 
 impl Call for v1::ListLeaseCountsRequest {
     const ACCESS: Access = Access::Read;
+    const LIST: Option<ListHooks<Self>> = Self::HOOKS;
     type Action = ListLeaseCounts;
 
     fn action(&self) -> Result<ListLeaseCounts, Error> {
@@ -278,9 +282,11 @@ impl Call for v1::ListLeaseCountsRequest {
             next_page_token: next_page_token(page.next.as_ref()),
         }))
     }
-
-    pagination!(quotas, |quota| quota.name.clone());
 }
+
+pagination!(v1::ListLeaseCountsRequest, quotas, |quota| quota
+    .name
+    .clone());
 
 impl Call for v1::DeleteLeaseCountRequest {
     const ACCESS: Access = Access::Write;

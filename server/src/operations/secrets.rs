@@ -16,8 +16,8 @@ use super::{
 use crate::{
     error::Error,
     pipeline::{
-        Access, Call, Planned, Scope, UnauthenticatedPlan, UnauthenticatedScope,
-        wrap::wrapping_unsupported,
+        Access, Call, ListCall, ListHooks, Planned, Scope, UnauthenticatedPlan,
+        UnauthenticatedScope, wrap::wrapping_unsupported,
     },
     random::SystemRandom,
 };
@@ -60,10 +60,9 @@ fn run(
     Ok(planned.into())
 }
 
-/// Implements a call on a logical path, given its data, its request ID and the conversion of its
-/// reply.
+/// Implements a call on a logical path, given its data and the conversion of its reply.
 macro_rules! path_calls {
-    ($($request:ident, $access:ident, $verb:ident, |$call:ident| $data:expr, $id:expr, |$reply:ident| $response:expr
+    ($($request:ident, $access:ident, $verb:ident, |$call:ident| $data:expr, |$reply:ident| $response:expr
         $(, { $($complete:tt)* })?;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::$access;
@@ -105,11 +104,6 @@ macro_rules! path_calls {
                 Call::authorize(self, scope).map(drop)
             }
 
-            fn request_id(&self) -> &str {
-                let id: fn(&Self) -> &str = $id;
-                id(self)
-            }
-
             fn data(&self) -> Option<&[u8]> {
                 let $call = self;
                 Some($data)
@@ -121,7 +115,7 @@ macro_rules! path_calls {
 }
 
 path_calls! {
-    ReadRequest, Read, Read, |call| &call.data, |call| &call.request_id, |reply| read(reply), {
+    ReadRequest, Read, Read, |call| &call.data, |reply| read(reply), {
         fn complete(answer: &mut v1::ReadResponse, drawn: Vec<u8>) {
             answer.data = drawn;
         }
@@ -135,11 +129,11 @@ path_calls! {
             Some(read_unauthenticated(scope, &target, &self.path))
         }
     };
-    PatchRequest, Write, Patch, |call| &call.data, |call| &call.request_id, |reply| v1::PatchResponse {
+    PatchRequest, Write, Patch, |call| &call.data, |reply| v1::PatchResponse {
         data: reply.data.to_vec(),
         warnings: reply.warnings,
     };
-    DeleteRequest, Write, Delete, |_call| &[], |call| &call.request_id, |reply| v1::DeleteResponse {
+    DeleteRequest, Write, Delete, |_call| &[], |reply| v1::DeleteResponse {
         warnings: reply.warnings,
     };
 }
@@ -277,10 +271,6 @@ impl Call for v1::WriteRequest {
         }
     }
 
-    fn request_id(&self) -> &str {
-        &self.request_id
-    }
-
     fn data(&self) -> Option<&[u8]> {
         Some(&self.data)
     }
@@ -373,6 +363,7 @@ macro_rules! lists {
         impl Call for v1::$request {
             const ACCESS: Access = Access::Read;
             const IN_NAMESPACES: bool = true;
+            const LIST: Option<ListHooks<Self>> = Self::HOOKS;
             type Action = UseSecrets;
 
             fn action(&self) -> Result<UseSecrets, Error> {
@@ -416,9 +407,9 @@ macro_rules! lists {
                 let list = list_unauthenticated(scope, &target).map($convert);
                 Some(list.map(Planned::read_only).into())
             }
-
-            pagination!(keys, String::clone $(, $details)?);
         }
+
+        pagination!(v1::$request, keys, String::clone $(, $details)?);
     )*};
 }
 

@@ -51,10 +51,6 @@ impl Call for v1::CreateTokenRequest {
             v1::CreateTokenResponse { auth: Some(auth) },
         ))
     }
-
-    fn request_id(&self) -> &str {
-        &self.request_id
-    }
 }
 
 /// Returns the creation path, which determines the permission needed.

@@ -18,12 +18,13 @@ use super::{
 };
 use crate::{
     error::Error,
-    pipeline::{Access, Call, Planned, Scope},
+    pipeline::{Access, Call, ListCall, ListHooks, Planned, Scope},
 };
 
 impl Call for v1::ListAccessorsRequest {
     const ACCESS: Access = Access::Read;
     const IN_NAMESPACES: bool = true;
+    const LIST: Option<ListHooks<Self>> = Self::HOOKS;
     type Action = ListTokens;
 
     fn action(&self) -> Result<ListTokens, Error> {
@@ -53,9 +54,9 @@ impl Call for v1::ListAccessorsRequest {
             warnings: descendants::omitted(permit)?,
         }))
     }
+}
 
-    pagination!(tokens, |token| token.accessor.clone());
-
+pagination!(v1::ListAccessorsRequest, tokens, |token| token.accessor.clone(); {
     /// A full list has only the accessors, as in Vault and OpenBao.
     fn reduce(&self, page: &mut Self::Answer) {
         for token in &mut page.tokens {
@@ -65,12 +66,14 @@ impl Call for v1::ListAccessorsRequest {
             };
         }
     }
-}
+});
+
+impl ListCall for v1::CountTokensRequest {}
 
 impl Call for v1::CountTokensRequest {
     const ACCESS: Access = Access::Read;
     const IN_NAMESPACES: bool = true;
-    const IS_LIST: bool = true;
+    const LIST: Option<ListHooks<Self>> = Self::HOOKS;
     type Action = ListTokens;
 
     fn action(&self) -> Result<ListTokens, Error> {

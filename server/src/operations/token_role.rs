@@ -13,7 +13,7 @@ use tenure_proto::v1;
 use super::convert::{duration, page_rows, page_start, page_token, ttl};
 use crate::{
     error::Error,
-    pipeline::{Access, Call, Planned, Scope},
+    pipeline::{Access, Call, ListCall, ListHooks, Planned, Scope},
     random::SystemRandom,
 };
 
@@ -88,6 +88,7 @@ impl Call for v1::DeleteTokenRoleRequest {
 impl Call for v1::ListTokenRolesRequest {
     const ACCESS: Access = Access::Read;
     const IN_NAMESPACES: bool = true;
+    const LIST: Option<ListHooks<Self>> = Self::HOOKS;
     type Action = ManageRoles;
 
     fn action(&self) -> Result<ManageRoles, Error> {
@@ -107,9 +108,9 @@ impl Call for v1::ListTokenRolesRequest {
             next_page_token: page_token(page.next.as_ref().map(|next| next.as_bytes().as_slice())),
         }))
     }
-
-    pagination!(names, String::clone);
 }
+
+pagination!(v1::ListTokenRolesRequest, names, String::clone);
 
 /// Parses a role name.
 pub(super) fn role_name(field: &str, text: &str) -> Result<RoleName, Error> {

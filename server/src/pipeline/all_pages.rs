@@ -15,7 +15,7 @@ use tenure_proto::Rpc;
 use tokio::time::Instant;
 use tonic::Code;
 
-use super::{Call, ListWindow, Planned, Scope};
+use super::{ListCall, ListWindow, Planned, Scope};
 use crate::{
     error::Error,
     limits::{LIST_BYTES_MAX, LIST_PAGES_MAX, LIST_ROWS_MAX},
@@ -30,7 +30,7 @@ pub(super) type NameFilter<'a, C> = dyn Fn(&mut <C as Rpc>::Answer) -> Result<()
 ///
 /// # Errors
 /// The error to return to the caller, including for too many rows or a passed deadline.
-pub(super) fn plan<C: Call>(
+pub(super) fn plan<C: ListCall>(
     call: &C,
     window: &ListWindow,
     filter: &NameFilter<'_, C>,
@@ -89,7 +89,7 @@ pub(super) fn plan<C: Call>(
 ///
 /// # Errors
 /// The list still exceeds the row or size limit.
-fn trim_to_window<C: Call>(
+fn trim_to_window<C: ListCall>(
     call: &C,
     window: &ListWindow,
     response: &mut C::Answer,
@@ -108,7 +108,7 @@ fn trim_to_window<C: Call>(
 }
 
 /// Omits a list's details if it is too large with them. Returns the remaining size in bytes.
-pub(super) fn shrink_to_fit<C: Call>(call: &C, response: &mut C::Answer) -> usize {
+pub(super) fn shrink_to_fit<C: ListCall>(call: &C, response: &mut C::Answer) -> usize {
     let bytes = response.encoded_len();
     if bytes <= LIST_BYTES_MAX {
         return bytes;
@@ -131,7 +131,7 @@ fn too_many_rows() -> Error {
 /// Reads one more page from the same state, without adding its rows to the read set (the rows that
 /// a commit checks for conflicts). No write depends on a list, and a read set of a million rows
 /// would be large.
-fn read_page<C: Call>(call: &C, scope: &Scope<'_>) -> Result<C::Answer, Error> {
+fn read_page<C: ListCall>(call: &C, scope: &Scope<'_>) -> Result<C::Answer, Error> {
     let view = scope.context.view.fork();
     let context = token::Context {
         view: &view,
@@ -160,7 +160,7 @@ mod tests {
     use tenure_proto::v1;
 
     use super::*;
-    use crate::pipeline::Access;
+    use crate::pipeline::{Access, Call};
 
     /// An action that any token is allowed.
     struct ListTests;
@@ -204,7 +204,9 @@ mod tests {
             };
             Ok(Planned::read_only("x".repeat(megabytes << 20)))
         }
+    }
 
+    impl ListCall for Pages {
         fn next_page(&self, _response: &String) -> Option<Self> {
             let count = self.count.checked_sub(1).filter(|left| *left > 0)?;
             Some(Self { count })
@@ -255,7 +257,9 @@ mod tests {
                 ..v1::ListResponse::default()
             }))
         }
+    }
 
+    impl ListCall for Names {
         fn next_page(&self, response: &v1::ListResponse) -> Option<Self> {
             let from = response.next_page_token.parse().ok()?;
             (from < self.count).then(|| Self {
@@ -391,7 +395,7 @@ mod tests {
     }
 
     /// Authorizes and plans a list.
-    fn plan_list<C: Call>(
+    fn plan_list<C: ListCall>(
         call: &C,
         window: &ListWindow,
         filter: &NameFilter<'_, C>,

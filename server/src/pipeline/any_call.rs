@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 use super::{
     Access, Call, CallResponse, Effect, EffectContext, ListOptions, Planned, Scope, ShareCharge,
-    UnauthenticatedEndpoint, UnauthenticatedPlan, UnauthenticatedScope, lists,
+    UnauthenticatedEndpoint, UnauthenticatedPlan, UnauthenticatedScope,
 };
 use crate::error::Error;
 
@@ -45,7 +45,7 @@ pub struct CallKind {
     pub allows_stale_state: bool,
     /// See [`Call::IN_NAMESPACES`].
     pub in_namespaces: bool,
-    /// See [`Call::IS_LIST`].
+    /// Whether [`Call::LIST`] is set.
     pub is_list: bool,
     /// See [`Call::URGENCY`].
     pub urgency: Urgency,
@@ -113,7 +113,7 @@ pub trait AnyCall: Send + Sync {
     fn is_mount_lookup(&self) -> bool {
         false
     }
-    /// See [`Call::request_id`].
+    /// See [`Rpc::request_id`].
     fn request_id(&self) -> &str {
         ""
     }
@@ -179,10 +179,9 @@ impl<C: Call> AuthorizedCall for TypedAuthorizedCall<'_, C> {
     }
 
     fn plan(&self, options: &ListOptions) -> Result<Planned<CallResponse>, Error> {
-        let planned = if C::IS_LIST {
-            lists::plan(self.call, &self.permit, &self.scope, options)
-        } else {
-            self.call.plan(&self.permit, &self.scope)
+        let planned = match C::LIST {
+            Some(list) => (list.plan)(self.call, &self.permit, &self.scope, options),
+            None => self.call.plan(&self.permit, &self.scope),
         };
         let planned = planned.map_err(|error| error.at_path(&AnyCall::path(self.call)))?;
         Ok(planned.map(CallResponse::new))
@@ -195,7 +194,7 @@ impl<C: Call> AnyCall for C {
             unauthenticated: C::UNAUTHENTICATED,
             allows_stale_state: C::ALLOWS_STALE_STATE,
             in_namespaces: C::IN_NAMESPACES,
-            is_list: C::IS_LIST,
+            is_list: C::LIST.is_some(),
             urgency: C::URGENCY,
             ..CallKind::new::<C>(C::ACCESS)
         }
@@ -250,7 +249,7 @@ impl<C: Call> AnyCall for C {
     }
 
     fn request_id(&self) -> &str {
-        Call::request_id(self)
+        Rpc::request_id(self)
     }
 
     fn data(&self) -> Option<&[u8]> {

@@ -14,7 +14,7 @@ use tenure_core::{
 use tenure_proto::Rpc;
 use tokio::time::Instant;
 
-use super::{ListWindow, Planned, UnauthenticatedPlan};
+use super::{ListHooks, ListWindow, Planned, UnauthenticatedPlan};
 use crate::{error::Error, instance::Instance, requester::Requester};
 
 /// Where a call is executed.
@@ -159,18 +159,13 @@ pub trait Call: Rpc {
     /// calls that operators use to diagnose an outage.
     const ALLOWS_STALE_STATE: bool = false;
 
-    /// Whether the response is a page of names and metadata, which may be long and holds no
-    /// secrets.
-    const IS_LIST: bool = false;
+    /// Set for a [`ListCall`](super::ListCall): its response is a page of names and metadata, which
+    /// may be long and holds no secrets.
+    const LIST: Option<ListHooks<Self>> = None;
 
     /// Whether the call is always a renewal or a revocation. An overloaded node admits it as one
     /// even if its own state is too old to plan it.
     const URGENCY: Urgency = Urgency::Ordinary;
-
-    /// Returns the request ID that makes retries idempotent, or an empty string.
-    fn request_id(&self) -> &str {
-        ""
-    }
 
     /// Returns the request data, if it is the text of a JSON object. Audit records include it in
     /// that form.
@@ -190,54 +185,6 @@ pub trait Call: Rpc {
 
     /// Adds the secrets that an external system generated, as a JSON object, to a planned response.
     fn complete(_response: &mut Self::Answer, _generated: Vec<u8>) {}
-
-    /// Plans one page of a list that is requested as a whole. It may skip rows that
-    /// [`reduce`](Self::reduce) would drop.
-    fn plan_reduced(
-        &self,
-        permit: &Permit<'_, Self::Action>,
-        scope: &Scope<'_>,
-    ) -> Result<Planned<Self::Answer>, Error> {
-        self.plan(permit, scope)
-    }
-
-    /// Returns the call for the next page, if there is one.
-    fn next_page(&self, _response: &Self::Answer) -> Option<Self> {
-        None
-    }
-
-    /// Removes from a page the rows that an unpaginated list omits. May also move the page token
-    /// ahead.
-    fn reduce(&self, _page: &mut Self::Answer) {}
-
-    /// Keeps only the rows of a list response that are in this window, and sets a page token if
-    /// more follow.
-    fn retain_window(&self, _response: &mut Self::Answer, _window: &ListWindow) {}
-
-    /// Returns the same call with at most this many rows per page, or `None` if it is not
-    /// paginated.
-    fn with_page_size(&self, _rows: u32) -> Option<Self> {
-        None
-    }
-
-    /// Removes from a list the names that `is_visible` rejects. Returns false if its rows have no
-    /// names.
-    fn filter_names(
-        &self,
-        _response: &mut Self::Answer,
-        _is_visible: &dyn Fn(&str) -> bool,
-    ) -> bool {
-        false
-    }
-
-    /// Removes the details of a list's names and adds a warning. A list that is too
-    /// large with its details may still fit without them.
-    fn omit_details(&self, _response: &mut Self::Answer) {}
-
-    /// Appends a page to the response, and returns the new number of rows.
-    fn append(_response: &mut Self::Answer, _page: Self::Answer) -> usize {
-        0
-    }
 }
 
 /// Returns the logical path prefix of a method's service.

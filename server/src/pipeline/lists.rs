@@ -4,17 +4,90 @@
 use std::num::NonZeroU32;
 
 use tenure_core::token::{Action, Permit};
+use tenure_proto::Rpc;
 use tonic::Code;
 
 use super::{Call, ListOptions, ListWindow, Planned, Scope, all_pages};
 use crate::error::Error;
+
+/// The functions of a [`ListCall`] for code that handles any [`Call`].
+pub struct ListHooks<C: Call> {
+    /// Plans the call under the policies' constraints.
+    pub plan: ListPlanner<C>,
+    /// See [`ListCall::next_page`].
+    pub next_page: fn(&C, &C::Answer) -> Option<C>,
+}
+
+type ListPlanner<C> = fn(
+    &C,
+    &Permit<'_, <C as Call>::Action>,
+    &Scope<'_>,
+    &ListOptions,
+) -> Result<Planned<<C as Rpc>::Answer>, Error>;
+
+/// A call that returns a page of a list. The defaults suit a list that has one page and no names.
+pub trait ListCall: Call {
+    /// The value of the call's [`Call::LIST`]. Do not override it.
+    const HOOKS: Option<ListHooks<Self>> = Some(ListHooks {
+        plan,
+        next_page: Self::next_page,
+    });
+
+    /// Plans one page of a list that is requested as a whole. It may skip rows that
+    /// [`reduce`](Self::reduce) would drop.
+    fn plan_reduced(
+        &self,
+        permit: &Permit<'_, Self::Action>,
+        scope: &Scope<'_>,
+    ) -> Result<Planned<Self::Answer>, Error> {
+        self.plan(permit, scope)
+    }
+
+    /// Returns the call for the next page, if there is one.
+    fn next_page(&self, _response: &Self::Answer) -> Option<Self> {
+        None
+    }
+
+    /// Removes from a page the rows that an unpaginated list omits. May also move the page token
+    /// ahead.
+    fn reduce(&self, _page: &mut Self::Answer) {}
+
+    /// Keeps only the rows of a list response that are in this window, and sets a page token if
+    /// more follow.
+    fn retain_window(&self, _response: &mut Self::Answer, _window: &ListWindow) {}
+
+    /// Returns the same call with at most this many rows per page, or `None` if it is not
+    /// paginated.
+    fn with_page_size(&self, _rows: u32) -> Option<Self> {
+        None
+    }
+
+    /// Removes from a list the names that `is_visible` rejects. Returns false if its rows have no
+    /// names.
+    fn filter_names(
+        &self,
+        _response: &mut Self::Answer,
+        _is_visible: &dyn Fn(&str) -> bool,
+    ) -> bool {
+        false
+    }
+
+    /// Removes the details of a list's names and adds a warning. A list that is too
+    /// large with its details may still fit without them.
+    fn omit_details(&self, _response: &mut Self::Answer) {}
+
+    /// Appends a page to the response, and returns the new number of rows.
+    fn append(_response: &mut Self::Answer, _page: Self::Answer) -> usize {
+        0
+    }
+}
 
 /// Computes ("plans") the response of a list call. `permit` proves authorization, and `scope` is
 /// the caller and the state that the call reads.
 ///
 /// # Errors
 /// The error to return to the caller.
-pub(super) fn plan<C: Call>(
+fn plan<C: ListCall>(
     call: &C,
     permit: &Permit<'_, C::Action>,
     scope: &Scope<'_>,

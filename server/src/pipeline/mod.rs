@@ -78,6 +78,7 @@ pub use self::{
     expected_mount::ExpectedMount,
     external_work::ExternalWork,
     list_window::ListWindow,
+    lists::{ListCall, ListHooks},
     namespace::{RequestedNamespace, is_misrouted},
     parameters::{CallParameters, RawParameters},
     planned::{Planned, UnauthenticatedPlan},

@@ -63,7 +63,8 @@ impl HttpBinding {
             parse: |input| Ok(Box::new(C::from_http(input)?)),
             reply: |response, input| {
                 let response = response.into_message()?;
-                let has_more = C::default().next_page(&response).is_some();
+                let has_more = C::LIST
+                    .is_some_and(|list| (list.next_page)(&C::default(), &response).is_some());
                 let mut reply = C::to_reply(response, input);
                 if has_more {
                     reply.set_has_more();
