@@ -9,7 +9,8 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use serde_json::value::{RawValue, to_raw_value};
+use serde::de::IgnoredAny;
+use serde_json::Value;
 use tenure_core::types::text;
 use zeroize::Zeroizing;
 
@@ -21,8 +22,8 @@ use crate::{
     output::ExactJson,
 };
 
-/// Field values as raw JSON, so that large numbers keep their precision.
-pub(crate) type Fields = BTreeMap<String, Box<RawValue>>;
+/// Field values as JSON text, so that large numbers keep their precision.
+pub(crate) type Fields = BTreeMap<String, String>;
 
 /// The maximum size of a file or of standard input. Equal to the server's default request limit.
 const DATA_BYTES_MAX: usize = 4 << 20;
@@ -57,11 +58,7 @@ fn repeated_keys_with_commas<'a>(arguments: &'a [String], fields: &Fields) -> BT
         // A comma is usual in a map entry or a distinguished name.
         .filter(|(_, value)| value.contains(',') && !value.contains('='))
         .map(|(key, _)| key)
-        .filter(|key| {
-            fields
-                .get(*key)
-                .is_some_and(|value| value.get().starts_with('['))
-        })
+        .filter(|key| fields.get(*key).is_some_and(|value| value.starts_with('[')))
         .collect()
 }
 
@@ -116,7 +113,7 @@ async fn read_fields(arguments: &[String], parse: Parser) -> Result<Fields, Fail
         }
     }
 
-    builder.finish()
+    Ok(builder.finish())
 }
 
 /// Combines arguments that set the same key, by the rules of Vault's CLI.
@@ -124,11 +121,11 @@ async fn read_fields(arguments: &[String], parse: Parser) -> Result<Fields, Fail
 struct FieldsBuilder {
     from_files: Fields,
     /// The `key=value` arguments that follow the last file with that key.
-    from_pairs: BTreeMap<String, Vec<Box<RawValue>>>,
+    from_pairs: BTreeMap<String, Vec<String>>,
 }
 
 impl FieldsBuilder {
-    fn append(&mut self, key: &str, value: Box<RawValue>) {
+    fn append(&mut self, key: &str, value: String) {
         self.from_pairs
             .entry(key.to_owned())
             .or_default()
@@ -148,13 +145,13 @@ impl FieldsBuilder {
         }
     }
 
-    fn finish(self) -> Result<Fields, Failure> {
+    fn finish(self) -> Fields {
         let mut fields = self.from_files;
 
         for (key, values) in self.from_pairs {
             let value = match (fields.remove(&key), values.as_slice()) {
                 (None, [value]) => value.clone(),
-                (None, _) => to_json(&values)?,
+                (None, _) => list(&values),
                 (Some(earlier), _) => {
                     Console::new().error(&format!(
                         "WARNING! {key:?} is set in a file and in a later argument, so both values \
@@ -162,27 +159,30 @@ impl FieldsBuilder {
                          file instead: @defaults.json @overrides.json"
                     ));
 
-                    to_json(&[list_items(earlier), values].concat())?
+                    list(&[list_items(earlier), values].concat())
                 }
             };
 
             fields.insert(key, value);
         }
 
-        Ok(fields)
+        fields
     }
 }
 
 /// Returns the items with which a file's value starts a list.
-fn list_items(value: Box<RawValue>) -> Vec<Box<RawValue>> {
-    if let Ok(items) = serde_json::from_str(value.get()) {
-        return items;
+fn list_items(value: String) -> Vec<String> {
+    if let Some(items) = tenure_json::items(&value) {
+        return items.into_iter().map(str::to_owned).collect();
     }
 
-    match serde_json::from_str::<Option<Fields>>(value.get()) {
-        Ok(object) if object.as_ref().is_none_or(Fields::is_empty) => Vec::new(),
-        _ => vec![value],
-    }
+    let is_empty =
+        value == "null" || tenure_json::fields(&value).is_some_and(|fields| fields.is_empty());
+    if is_empty { Vec::new() } else { vec![value] }
+}
+
+fn list(items: &[String]) -> String {
+    format!("[{}]", items.join(","))
 }
 
 /// Returns the name of a source for errors, and its content.
@@ -205,7 +205,7 @@ async fn read(source: &str) -> Result<(&str, Zeroizing<Vec<u8>>), Failure> {
     Ok((name, result.map_err(|error| read_error(name, error))?))
 }
 
-fn single_value(key: &str, source_name: &str, bytes: &[u8]) -> Result<Box<RawValue>, Failure> {
+fn single_value(key: &str, source_name: &str, bytes: &[u8]) -> Result<String, Failure> {
     let value = text::from_utf8(bytes).map_err(|error| read_error(source_name, error))?;
     if value.starts_with(text::BOM) {
         Console::new().error(&format!(
@@ -214,7 +214,7 @@ fn single_value(key: &str, source_name: &str, bytes: &[u8]) -> Result<Box<RawVal
         ));
     }
 
-    to_json(value)
+    Ok(Value::from(value).to_string())
 }
 
 /// Rejects a repeated key, because its first value may be a restriction.
@@ -248,14 +248,26 @@ fn repeated_json_key(content: &str) -> Option<String> {
 }
 
 fn json_values(content: &str) -> Result<Fields, Failure> {
-    serde_json::from_str(content).map_err(|error| {
-        // The parser's own message can quote a value.
+    // The parser's own message can quote a value.
+    serde_json::from_str::<BTreeMap<String, IgnoredAny>>(content).map_err(|error| {
         Failure::local(format!(
             "Error: the input is not a JSON object: see line {}, column {}",
             error.line(),
             error.column()
         ))
-    })
+    })?;
+
+    parse_object(content).ok_or_else(|| Failure::local("Error: the input is not a JSON object"))
+}
+
+/// Returns the fields of a JSON object, or `None` for any other text.
+pub(crate) fn parse_object(text: &str) -> Option<Fields> {
+    let fields = tenure_json::fields(text)?.into_iter();
+    Some(
+        fields
+            .map(|(name, value)| (name, value.to_owned()))
+            .collect(),
+    )
 }
 
 fn dotenv_values(content: &str) -> Result<Fields, Failure> {
@@ -285,15 +297,10 @@ fn dotenv_values(content: &str) -> Result<Fields, Failure> {
         Console::new().error(&warning);
     }
 
-    import
-        .values
-        .into_iter()
-        .map(|(key, value)| Ok((key, to_json(&value)?)))
-        .collect()
-}
-
-fn to_json(value: &(impl serde::Serialize + ?Sized)) -> Result<Box<RawValue>, Failure> {
-    to_raw_value(value).map_err(|_| Failure::local("Error: failed to encode a value as JSON"))
+    let values = import.values.into_iter();
+    Ok(values
+        .map(|(key, value)| (key, Value::from(value.as_str()).to_string()))
+        .collect())
 }
 
 /// Identifies the pipe that `-` or `@file` refers to. Returns `None` for any other source.
@@ -311,9 +318,8 @@ fn pipe_identity(source: &str) -> Option<(u64, u64)> {
 }
 
 /// Encodes the fields as a JSON object.
-pub(crate) fn object(fields: &Fields) -> Result<String, Failure> {
-    serde_json::to_string(fields)
-        .map_err(|_| Failure::local("Error: failed to encode the fields as JSON"))
+pub(crate) fn object(fields: &Fields) -> String {
+    tenure_json::join_object(fields)
 }
 
 /// Returns the fields as query parameters. A list repeats its key.
@@ -321,10 +327,8 @@ pub(crate) fn query(fields: &Fields) -> Vec<(String, String)> {
     let mut parameters = Vec::new();
 
     for (key, value) in fields {
-        let items: Vec<&RawValue> =
-            serde_json::from_str(value.get()).unwrap_or_else(|_| vec![&**value]);
-        for item in items {
-            let text = serde_json::from_str(item.get()).unwrap_or_else(|_| item.get().to_owned());
+        for item in tenure_json::items(value).unwrap_or_else(|| vec![value]) {
+            let text = serde_json::from_str(item).unwrap_or_else(|_| item.to_owned());
             parameters.push((key.clone(), text));
         }
     }
@@ -390,11 +394,7 @@ mod tests {
             fs::write(&file, format!(r#"{{"k":{in_file}}}"#)).unwrap();
             let arguments = Vec::from_iter(line.split(' ').map(|word| word.replace('@', &source)));
 
-            assert_eq!(
-                fields(&arguments).await.unwrap()["k"].get(),
-                expected,
-                "{line}"
-            );
+            assert_eq!(fields(&arguments).await.unwrap()["k"], expected, "{line}");
         }
     }
 

@@ -1,8 +1,6 @@
 //! Compares objects that two servers may spell differently.
 
-use std::collections::BTreeMap;
-
-use serde_json::{Value, value::RawValue};
+use serde_json::Value;
 pub(crate) use tenure_access_model::response::{Fields, strings, text};
 use tenure_core::types::duration::parse_rounded;
 use zeroize::Zeroizing;
@@ -62,22 +60,22 @@ pub(crate) fn is_same_secret(a: &str, b: &str) -> bool {
 }
 
 fn is_same_json(a: &str, b: &str, depth: usize) -> bool {
-    fn both<'a, T: serde::Deserialize<'a>>(a: &'a str, b: &'a str) -> Option<(T, T)> {
-        serde_json::from_str(a)
-            .ok()
-            .zip(serde_json::from_str(b).ok())
-    }
     if a == b || depth > JSON_DEPTH_MAX {
         return a == b;
     }
-    let is_same = |a: &RawValue, b: &RawValue| is_same_json(a.get(), b.get(), depth + 1);
-    if let Some((a, b)) = both::<BTreeMap<String, &RawValue>>(a, b) {
-        return a.keys().eq(b.keys()) && a.values().zip(b.values()).all(|(a, b)| is_same(a, b));
+
+    let is_same = |(a, b): (&str, &str)| is_same_json(a, b, depth + 1);
+    if let Some((a, b)) = tenure_json::object(a).zip(tenure_json::object(b)) {
+        return a.keys().eq(b.keys()) && a.into_values().zip(b.into_values()).all(is_same);
     }
-    if let Some((a, b)) = both::<Vec<&RawValue>>(a, b) {
-        return a.len() == b.len() && a.iter().zip(&b).all(|(a, b)| is_same(a, b));
+    if let Some((a, b)) = tenure_json::items(a).zip(tenure_json::items(b)) {
+        return a.len() == b.len() && a.into_iter().zip(b).all(is_same);
     }
-    both::<String>(a, b).is_some_and(|(a, b)| a == b)
+
+    match [a, b].map(serde_json::from_str::<String>) {
+        [Ok(a), Ok(b)] => a == b,
+        _ => false,
+    }
 }
 
 /// Returns a JSON text without the escapes that Go's encoder adds for HTML. They make a secret up to

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::{Value, value::RawValue};
+use serde_json::Value;
 use tenure_backoff::Backoff;
 use tenure_outbound::{api_transport::ApiTransport, https::Delivery};
 use zeroize::Zeroizing;
@@ -57,9 +57,7 @@ pub(crate) struct Response {
 }
 
 #[derive(Default, Deserialize)]
-struct Envelope<'a> {
-    #[serde(borrow)]
-    data: Option<&'a RawValue>,
+struct Envelope {
     warnings: Option<Vec<String>>,
     errors: Option<Vec<String>>,
 }
@@ -166,12 +164,13 @@ impl Http {
     fn parse(&self, status: u16, body: &[u8]) -> Result<Response> {
         let envelope = match body {
             [] => Ok(Envelope::default()),
-            body => serde_json::from_slice::<Envelope<'_>>(body),
+            body => serde_json::from_slice::<Envelope>(body),
         };
         if (200..300).contains(&status) {
             let envelope = envelope.map_err(|_| Error::malformed())?;
+            let body = str::from_utf8(body).map_err(|_| Error::malformed())?;
             return Ok(Response {
-                data: envelope.data.map(|data| Data::new(data.get())),
+                data: tenure_json::field(body, "data").map(Data::new),
                 warnings: envelope.warnings.unwrap_or_default(),
             });
         }

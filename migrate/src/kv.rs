@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use serde_json::{Value, json, value::RawValue};
+use serde_json::{Value, json};
 use tenure_core::types::limits::KV_VERSIONS_DEFAULT;
 use zeroize::Zeroizing;
 
@@ -540,12 +540,6 @@ async fn load_data(
     history: &mut History,
     read: impl AsyncFn(u64) -> Result<Option<Data>>,
 ) -> Result<()> {
-    #[derive(Deserialize)]
-    struct Content<'a> {
-        #[serde(borrow)]
-        data: Option<&'a RawValue>,
-    }
-
     for (number, version) in history
         .versions
         .iter_mut()
@@ -558,9 +552,9 @@ async fn load_data(
             continue;
         };
 
-        let content: Content<'_> =
-            serde_json::from_str(response.text()).map_err(|_| Error::malformed())?;
-        version.data = Some(Data::new(content.data.map_or("{}", RawValue::get)));
+        let content = tenure_json::object(response.text()).ok_or_else(Error::malformed)?;
+        let data = content.get("data").filter(|data| **data != "null");
+        version.data = Some(Data::new(*data.unwrap_or(&"{}")));
     }
 
     Ok(())

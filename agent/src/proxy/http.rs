@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, Request};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
-use serde_json::{Value, value::RawValue};
+use serde_json::Value;
 use std::time::Duration;
 use tenure_client::{REQUEST_ID_HEADER, Relayed, Secret};
 use tenure_edge::listen::RequestId;
@@ -56,21 +56,15 @@ pub fn plan(request: &mut Request<Bytes>) -> RequestPlan {
 }
 
 #[derive(Deserialize)]
-struct Envelope<'a> {
+struct Envelope {
     #[serde(default)]
     lease_id: String,
     #[serde(default)]
     renewable: bool,
-    #[serde(borrow)]
-    lease_duration: Option<&'a RawValue>,
-    #[serde(borrow)]
-    auth: Option<&'a RawValue>,
-    #[serde(borrow)]
-    wrap_info: Option<&'a RawValue>,
 }
 
 #[derive(Deserialize)]
-struct Auth<'a> {
+struct Auth {
     client_token: String,
     #[serde(default)]
     accessor: String,
@@ -80,20 +74,21 @@ struct Auth<'a> {
     orphan: bool,
     #[serde(default)]
     num_uses: i64,
-    #[serde(borrow)]
-    lease_duration: Option<&'a RawValue>,
 }
 
 /// Returns the lease or token in a response.
 pub fn lease_info(response: &Relayed) -> Option<LeaseInfo> {
-    let envelope: Envelope<'_> = serde_json::from_slice(&response.body).ok()?;
-    if envelope.wrap_info.is_some() {
+    let body = str::from_utf8(&response.body).ok()?;
+    let envelope: Envelope = serde_json::from_str(body).ok()?;
+    let mut fields = tenure_json::object(body)?;
+    fields.retain(|_, value| *value != "null");
+    if fields.contains_key("wrap_info") {
         return None;
     }
 
-    let (leased, renewable, seconds) = match envelope.auth {
-        Some(auth) => {
-            let auth: Auth<'_> = serde_json::from_str(auth.get()).ok()?;
+    let (leased, renewable, seconds) = match fields.get("auth") {
+        Some(text) => {
+            let auth: Auth = serde_json::from_str(text).ok()?;
             let token = Secret::new(auth.client_token);
             // A batch token has no accessor, and renewals would consume a use-limited token's uses.
             if auth.num_uses != 0 || token.is_empty() || auth.accessor.is_empty() {
@@ -105,27 +100,31 @@ pub fn lease_info(response: &Relayed) -> Option<LeaseInfo> {
                 accessor: auth.accessor,
                 is_orphan: auth.orphan,
             };
-            (leased, auth.renewable, auth.lease_duration?)
+            (
+                leased,
+                auth.renewable,
+                tenure_json::field(text, "lease_duration")?,
+            )
         }
         None if !envelope.lease_id.is_empty() => {
             let id = envelope.lease_id;
             (
                 Leased::Lease { id },
                 envelope.renewable,
-                envelope.lease_duration?,
+                *fields.get("lease_duration")?,
             )
         }
         None => return None,
     };
 
-    let ttl: u64 = seconds.get().parse().ok().filter(|ttl| *ttl > 0)?;
+    let ttl: u64 = seconds.parse().ok().filter(|ttl| *ttl > 0)?;
     // `seconds` borrows from the body, so the pointer difference is its offset.
-    let start = (seconds.get().as_ptr() as usize).checked_sub(response.body.as_ptr() as usize)?;
+    let start = (seconds.as_ptr() as usize).checked_sub(response.body.as_ptr() as usize)?;
     Some(LeaseInfo {
         leased,
         renewable,
         ttl: Duration::from_secs(ttl),
-        ttl_location: TtlLocation::Json(start..start + seconds.get().len()),
+        ttl_location: TtlLocation::Json(start..start + seconds.len()),
     })
 }
 

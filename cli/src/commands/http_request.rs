@@ -37,7 +37,7 @@ pub(super) async fn translate(
         }
         Command::Patch(args) => {
             HttpRequest::new(Operation::Patch, args.path.trim_start_matches('/'))
-                .with_body(data_input::object(&data_input::fields(&args.data).await?)?)
+                .with_body(data_input::object(&data_input::fields(&args.data).await?))
         }
         Command::List(args) => HttpRequest::new(Operation::List, args.path.trim_matches('/')),
         Command::Scan(args) => HttpRequest::new(Operation::Scan, args.path.trim_matches('/')),

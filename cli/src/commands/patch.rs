@@ -30,7 +30,7 @@ pub(crate) struct PatchArgs {
 }
 
 pub(crate) async fn run(args: PatchArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let data = data_input::object(&data_input::fields(&args.data).await?)?;
+    let data = data_input::object(&data_input::fields(&args.data).await?);
     let client = context.client(&args.common)?;
     let path = args.path.trim_start_matches('/');
     let patched = write::with_request_id(path, async |request_id| {

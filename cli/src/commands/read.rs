@@ -26,7 +26,7 @@ pub(crate) struct ReadArgs {
 }
 
 pub(crate) async fn run(args: ReadArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let parameters = data_input::object(&data_input::fields(&args.parameters).await?)?;
+    let parameters = data_input::object(&data_input::fields(&args.parameters).await?);
     let client = context.client(&args.common)?;
     let path = args.path.trim_matches('/');
     let read = client.read(path, parameters.as_bytes());

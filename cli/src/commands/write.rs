@@ -50,7 +50,7 @@ impl WriteArgs {
                 "Error: specify at least one field, or use -force to write without data",
             ));
         }
-        data_input::object(&data_input::fields(&self.data).await?)
+        Ok(data_input::object(&data_input::fields(&self.data).await?))
     }
 
     /// Returns the MFA methods and codes to send. Only a path under `auth/` can be a login.

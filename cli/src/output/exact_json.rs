@@ -1,11 +1,8 @@
 //! A JSON value that preserves the exact digits of numbers and the order of fields.
 
-use std::{collections::BTreeSet, fmt};
+use std::collections::BTreeSet;
 
-use serde::{
-    Deserialize, Deserializer, Serialize, Serializer,
-    de::{Error as _, MapAccess, Visitor},
-};
+use serde::{Serialize, Serializer, de::Error as _};
 use serde_json::{Error, Value, value::RawValue};
 
 /// The deepest nesting that is parsed. It bounds every recursion over a value, and exceeds the
@@ -28,47 +25,25 @@ pub(crate) enum ExactJson {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fields(pub(crate) Vec<(String, ExactJson)>);
 
-/// The fields of an object, with unparsed values.
-struct RawFields<'a>(Vec<(String, &'a RawValue)>);
-
-impl<'de> Deserialize<'de> for RawFields<'de> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        struct Object;
-        impl<'de> Visitor<'de> for Object {
-            type Value = RawFields<'de>;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("an object")
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-                let mut fields = Vec::new();
-                while let Some(field) = map.next_entry()? {
-                    fields.push(field);
-                }
-                Ok(RawFields(fields))
-            }
-        }
-        from.deserialize_map(Object)
-    }
+fn malformed() -> Error {
+    Error::custom("the value is not valid JSON")
 }
 
 impl ExactJson {
     /// Parses JSON text.
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
-        Self::read(serde_json::from_str(text)?, 0)
+        Self::read(tenure_json::value(text).ok_or_else(malformed)?, 0)
     }
 
-    fn read(raw: &RawValue, depth: usize) -> Result<Self, Error> {
+    fn read(text: &str, depth: usize) -> Result<Self, Error> {
         if depth > DEPTH_MAX {
             return Err(Error::custom("the value is nested too deeply"));
         }
 
-        let text = raw.get();
         Ok(match text.as_bytes().first() {
             Some(b'{') => Self::Object(Fields::read(text, depth)?),
             Some(b'[') => {
-                let items: Vec<&RawValue> = serde_json::from_str(text)?;
+                let items = tenure_json::items(text).ok_or_else(malformed)?;
                 Self::List(
                     items
                         .into_iter()
@@ -79,7 +54,7 @@ impl ExactJson {
             Some(b'"') => Self::Text(serde_json::from_str(text)?),
             Some(b't' | b'f') => Self::Bool(serde_json::from_str(text)?),
             Some(b'n') => Self::Null,
-            _ => Self::Number(raw.to_owned()),
+            _ => Self::Number(RawValue::from_string(text.to_owned())?),
         })
     }
 
@@ -144,7 +119,8 @@ impl Fields {
     }
 
     fn read(text: &str, depth: usize) -> Result<Self, Error> {
-        let RawFields(fields) = serde_json::from_str(text)?;
+        let fields =
+            tenure_json::fields(text).ok_or_else(|| Error::custom("expected a JSON object"))?;
         let fields = fields
             .into_iter()
             .map(|(name, value)| Ok((name, ExactJson::read(value, depth + 1)?)));

@@ -2,9 +2,8 @@
 //! external call, or an action on this node such as sealing it. A request without side effects is
 //! recorded together with its response. No response is returned before it is recorded.
 
-use std::{borrow::Cow, collections::BTreeMap, sync::Arc, time::Duration};
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
-use serde_json::value::RawValue;
 use tenure_backends::{LoginUser, external_call::ExternalCall};
 use tenure_core::{
     audit::CreatedRecords,
@@ -425,19 +424,20 @@ fn add_lease_id(call: &dyn AnyCall, body: &[u8]) -> Option<String> {
         return None;
     }
 
-    let mut data: BTreeMap<String, &RawValue> = serde_json::from_slice(body).unwrap_or_default();
+    let body = str::from_utf8(body).unwrap_or_default();
+    let mut data = tenure_json::object(body).unwrap_or_default();
     if data
         .get("lease_id")
-        .is_some_and(|id| !matches!(id.get(), "null" | r#""""#))
+        .is_some_and(|id| !matches!(*id, "null" | r#""""#))
     {
         return None;
     }
 
     let fields = request_fields_json(call)?;
-    let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(&fields).ok()?;
+    let mut fields = tenure_json::object(&fields)?;
     data.insert("lease_id".to_owned(), fields.remove("lease_id")?);
 
-    serde_json::to_string(&data).ok()
+    Some(tenure_json::join_object(data))
 }
 
 impl Error {

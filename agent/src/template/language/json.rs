@@ -1,9 +1,6 @@
 //! JSON conversion for templates. The output matches Go's encoder.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
-
-use serde_json::value::RawValue;
 
 use super::bytes;
 use super::value::Value;
@@ -36,22 +33,24 @@ pub(super) fn parse(text: &str) -> Option<Value> {
 /// Parses a server's response. Numbers keep their exact text, so `1.10` and a 30-digit ID are
 /// rendered as they were stored.
 pub fn parse_response(body: &[u8]) -> Option<Value> {
-    read_exact(serde_json::from_slice(body).ok()?, TEMPLATE_VALUE_DEPTH_MAX)
+    read_exact(
+        tenure_json::value(str::from_utf8(body).ok()?)?,
+        TEMPLATE_VALUE_DEPTH_MAX,
+    )
 }
 
-fn read_exact(raw: &RawValue, depth: usize) -> Option<Value> {
-    let json = raw.get();
+fn read_exact(json: &str, depth: usize) -> Option<Value> {
     let depth = depth.checked_sub(1)?;
     Some(match json.as_bytes().first()? {
         b'{' => {
-            let entries: BTreeMap<String, &RawValue> = serde_json::from_str(json).ok()?;
-            let entry = |(key, raw): (String, &RawValue)| {
+            let entries = tenure_json::object(json)?;
+            let entry = |(key, raw): (String, &str)| {
                 Some((bytes::to_text(key.as_bytes()), read_exact(raw, depth)?))
             };
             Value::Map(entries.into_iter().map(entry).collect::<Option<_>>()?)
         }
         b'[' => {
-            let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
+            let items = tenure_json::items(json)?;
             Value::List(
                 items
                     .into_iter()

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
-use serde_json::value::RawValue;
 use tenure_core::types::UnixMillis;
 
 use super::{FetchedValues, Program, Query, TemplateOptions, Value, functions, json};
@@ -21,7 +20,7 @@ fn conformance(file: &str) -> String {
 }
 
 /// Returns the value that a server with these secrets would return for `query`.
-fn fake_fetch(secrets: &BTreeMap<String, &RawValue>, query: &Query) -> Value {
+fn fake_fetch(secrets: &BTreeMap<String, &str>, query: &Query) -> Value {
     let parse = |body: String| json::parse_response(body.as_bytes()).unwrap();
     let secret = |data: String| to_secret(&parse(format!(r#"{{"data": {data}}}"#))).value;
     match query {
@@ -49,7 +48,7 @@ fn fake_fetch(secrets: &BTreeMap<String, &RawValue>, query: &Query) -> Value {
 /// Renders a template repeatedly until all its queries are resolved.
 fn render(text: &str, rules: &TemplateOptions) -> Result<Vec<u8>, String> {
     let secrets = conformance("templates.json");
-    let secrets = serde_json::from_str(&secrets).unwrap();
+    let secrets = tenure_json::object(&secrets).unwrap();
     let program = Program::parse("t", text, rules)?;
     let mut known = FetchedValues::new();
     loop {

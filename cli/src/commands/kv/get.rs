@@ -2,7 +2,7 @@
 
 use clap::Args;
 use serde::Deserialize;
-use serde_json::{json, value::RawValue};
+use serde_json::json;
 use tenure_client::proto::ReadResponse;
 
 use super::{
@@ -41,9 +41,8 @@ pub(crate) struct RollbackArgs {
 
 /// A secret version in a read response. The data stays raw JSON, so that numbers keep their
 /// precision.
-#[derive(Deserialize)]
-pub(super) struct SecretVersion {
-    pub(super) data: Box<RawValue>,
+pub(super) struct SecretVersion<'a> {
+    pub(super) data: &'a str,
     pub(super) metadata: Metadata,
 }
 
@@ -52,9 +51,18 @@ pub(super) struct Metadata {
     pub(super) version: u64,
 }
 
-pub(super) fn parse_secret_version(data: &[u8]) -> Result<SecretVersion, Failure> {
-    serde_json::from_slice(data)
-        .map_err(|_| Failure::local("Error: the server's response is not a valid secret version"))
+pub(super) fn parse_secret_version(data: &[u8]) -> Result<SecretVersion<'_>, Failure> {
+    split_secret_version(data)
+        .ok_or_else(|| Failure::local("Error: the server's response is not a valid secret version"))
+}
+
+fn split_secret_version(data: &[u8]) -> Option<SecretVersion<'_>> {
+    let fields = tenure_json::object(str::from_utf8(data).ok()?)?;
+
+    Some(SecretVersion {
+        data: fields.get("data")?,
+        metadata: serde_json::from_str(fields.get("metadata")?).ok()?,
+    })
 }
 
 pub(super) async fn run(args: GetArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
@@ -152,7 +160,7 @@ pub(super) async fn rollback(args: RollbackArgs, context: &mut Context<'_>) -> R
     }
 
     // Check-and-set rejects the rollback if another client wrote in the meantime.
-    let body = version_body(parse_secret_version(&old.data)?.data.get(), Some(current));
+    let body = version_body(parse_secret_version(&old.data)?.data, Some(current));
     let response = location.write("data", &body).await?;
     print_write_response(
         &args.path,

@@ -37,7 +37,7 @@ pub(crate) async fn translate(
             return Err(unsupported("-method=rw, which sends two requests"));
         }
         KvCommand::Patch(args) => {
-            let body = version_body(&data_input::object(&args.updates().await?)?, args.put.cas);
+            let body = version_body(&data_input::object(&args.updates().await?), args.put.cas);
             let path = versioned_path(&args.put.path, "data", context).await?;
             HttpRequest::new(Operation::Patch, path).with_body(body)
         }

@@ -1,7 +1,6 @@
 //! `tenure kv patch`.
 
 use clap::{Args, ValueEnum};
-use serde_json::value::RawValue;
 
 use super::{
     super::common::Context,
@@ -36,8 +35,8 @@ impl PatchArgs {
         let mut updates = data_input::secret_fields(&self.put.data).await?;
 
         for key in &self.remove_data {
-            let replaced = updates.insert(key.clone(), RawValue::NULL.to_owned());
-            if replaced.is_some_and(|value| value.get() != "null") {
+            let replaced = updates.insert(key.clone(), "null".to_owned());
+            if replaced.is_some_and(|value| value != "null") {
                 return Err(Failure::local(format!(
                     "Error: the field {key:?} has a new value, and is also in -remove-data"
                 )));
@@ -65,7 +64,7 @@ pub(super) async fn run(args: PatchArgs, context: &mut Context<'_>) -> Result<u8
     location.require_versioned()?;
     let (data, warnings) = match method {
         PatchMethod::Patch => {
-            let body = version_body(&data_input::object(&updates)?, put.cas);
+            let body = version_body(&data_input::object(&updates), put.cas);
             let response = location.patch("data", &body).await?;
             (response.data, response.warnings)
         }
@@ -92,15 +91,15 @@ async fn read_and_merge(
         ));
     }
     let current = get::parse_secret_version(&response.data)?;
-    let mut fields: Fields = serde_json::from_str(current.data.get())
-        .map_err(|_| Failure::local("Error: the secret is not a JSON object"))?;
+    let mut fields = data_input::parse_object(current.data)
+        .ok_or_else(|| Failure::local("Error: the secret is not a JSON object"))?;
     for (name, value) in updates {
         // As in a merge patch, null removes a field.
-        match value.get() {
+        match value.as_str() {
             "null" => fields.remove(&name),
             _ => fields.insert(name, value),
         };
     }
     let cas = cas.unwrap_or(current.metadata.version);
-    Ok(version_body(&data_input::object(&fields)?, Some(cas)))
+    Ok(version_body(&data_input::object(&fields), Some(cas)))
 }

@@ -26,7 +26,9 @@ pub(crate) struct PutArgs {
 
 impl PutArgs {
     pub(super) async fn fields(&self) -> Result<String, Failure> {
-        data_input::object(&data_input::secret_fields(&self.data).await?)
+        Ok(data_input::object(
+            &data_input::secret_fields(&self.data).await?,
+        ))
     }
 
     /// Looks up the mount, and returns the request body in the form that its version expects.

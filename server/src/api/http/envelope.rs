@@ -1,9 +1,7 @@
 //! Vault's response envelope and its JSON form.
 
-use std::collections::BTreeMap;
-
 use serde::Serializer;
-use serde_json::{Map, Value, json, value::RawValue};
+use serde_json::{Map, Value, json};
 use tenure_proto::v1;
 use zeroize::Zeroizing;
 
@@ -62,17 +60,13 @@ impl Envelope {
 
     /// Parses the output of [`Self::into_json`]. Returns `None` if the JSON is not an envelope.
     pub(super) fn from_json(json: &[u8]) -> Option<Self> {
-        let value = |raw: Box<RawValue>| serde_json::from_str(raw.get()).unwrap_or(Value::Null);
-        let fields = serde_json::from_slice::<BTreeMap<String, Box<RawValue>>>(json);
-        let mut fields = fields
-            .ok()
-            .filter(|fields| fields.contains_key("lease_id"))?;
+        let value = |text: &str| serde_json::from_str(text).unwrap_or(Value::Null);
+        let fields = tenure_json::object(str::from_utf8(json).ok()?);
+        let mut fields = fields.filter(|fields| fields.contains_key("lease_id"))?;
 
         let mut take = |name: &str| fields.remove(name);
         let data = match take("data") {
-            Some(data) if data.get() != "null" => {
-                Data::Text(Zeroizing::new(data.get().as_bytes().to_vec()))
-            }
+            Some(data) if data != "null" => Data::Text(Zeroizing::new(data.as_bytes().to_vec())),
             _ => Data::default(),
         };
 

@@ -1,17 +1,12 @@
 //! Shortens a record that exceeds a message size limit. The result is valid JSON, and still
 //! identifies the caller and the request.
 
-use std::{borrow::Cow, cmp::Reverse, collections::BTreeMap};
+use std::{borrow::Cow, cmp::Reverse};
 
-use serde_json::{
-    Value, json,
-    value::{RawValue, to_raw_value},
-};
+use serde_json::{Value, json};
+use tenure_json::field;
 
 use crate::audit::json_text::escape_line_separators;
-
-/// One level of a record. The values stay text, so that numbers keep every digit.
-type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
 /// The fields that remain if a record is too large even without its data.
 const ESSENTIAL_FIELDS: [&str; 19] = [
@@ -54,29 +49,29 @@ pub(super) fn fit_record<'a>(line: &'a [u8], prefix: &str, bytes_max: usize) -> 
 }
 
 fn shorten(record: &[u8], bytes_max: usize) -> Option<String> {
-    let record: &RawValue = serde_json::from_slice(record).ok()?;
+    let record = str::from_utf8(record).ok()?;
     without_data(record, bytes_max).or_else(|| essentials(record, bytes_max))
 }
 
 /// Replaces the request's and the response's data with a marker, the larger one first.
-fn without_data(record: &RawValue, bytes_max: usize) -> Option<String> {
-    let marker = to_raw_value(&json!({ "truncated": true })).ok()?;
-    let mut shorter = with_field(record, "truncated", &to_raw_value(&true).ok()?)?;
+fn without_data(record: &str, bytes_max: usize) -> Option<String> {
+    let marker = r#"{"truncated":true}"#;
+    let mut shorter = with_field(record, "truncated", "true")?;
 
     let mut parts = Vec::new();
     for name in ["request", "response"] {
         if let Some(part) = field(record, name)
             && let Some(data) = field(part, "data")
         {
-            parts.push((name, part, data.get().len()));
+            parts.push((name, part, data.len()));
         }
     }
     parts.sort_by_key(|(_, _, data_bytes)| Reverse(*data_bytes));
 
     for (name, part, _) in parts {
-        shorter = with_field(&shorter, name, &with_field(part, "data", &marker)?)?;
-        if shorter.get().len() <= bytes_max {
-            return Some(shorter.get().to_owned());
+        shorter = with_field(&shorter, name, &with_field(part, "data", marker)?)?;
+        if shorter.len() <= bytes_max {
+            return Some(shorter);
         }
     }
 
@@ -84,10 +79,10 @@ fn without_data(record: &RawValue, bytes_max: usize) -> Option<String> {
 }
 
 /// Returns only the essential fields, and cuts the longest strings until they fit.
-fn essentials(record: &RawValue, bytes_max: usize) -> Option<String> {
+fn essentials(record: &str, bytes_max: usize) -> Option<String> {
     let read = |path: &'static str| {
         let raw = path.split('.').try_fold(record, field)?;
-        Some((path, serde_json::from_str::<Value>(raw.get()).ok()?))
+        Some((path, serde_json::from_str::<Value>(raw).ok()?))
     };
     let fields: Vec<_> = ESSENTIAL_FIELDS.into_iter().filter_map(read).collect();
 
@@ -114,15 +109,10 @@ fn essentials(record: &RawValue, bytes_max: usize) -> Option<String> {
     None
 }
 
-fn field<'a>(object: &'a RawValue, name: &str) -> Option<&'a RawValue> {
-    let mut fields: Fields<'a> = serde_json::from_str(object.get()).ok()?;
-    fields.remove(name)
-}
-
-fn with_field(object: &RawValue, name: &str, value: &RawValue) -> Option<Box<RawValue>> {
-    let mut fields: Fields<'_> = serde_json::from_str(object.get()).ok()?;
+fn with_field(object: &str, name: &str, value: &str) -> Option<String> {
+    let mut fields = tenure_json::object(object)?;
     fields.insert(name.to_owned(), value);
-    to_raw_value(&fields).ok()
+    Some(tenure_json::join_object(fields))
 }
 
 #[cfg(test)]

@@ -49,6 +49,8 @@ impl DeviceHasher {
             }
             declared => declared,
         };
+
+        // The output has none of serde_json's private keys, which `RawValue` would reject.
         RawValue::from_string(hash_json(text, (&self.key, is_response), visibility)?).ok()
     }
 }

@@ -16,7 +16,6 @@ mod response;
 use std::time::SystemTime;
 
 use serde::Serialize;
-use serde_json::value::{RawValue, to_raw_value};
 use tenure_core::{barrier::Barrier, policy::Operation};
 
 use self::{
@@ -42,19 +41,6 @@ pub enum RecordKind {
     Response,
     /// Both records, for a request without side effects.
     Both,
-}
-
-#[derive(Serialize)]
-struct Line<'a> {
-    time: &'a str,
-    #[serde(rename = "type")]
-    kind: &'static str,
-    auth: &'a RawValue,
-    request: &'a RawValue,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    response: Option<&'a ResponsePart<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<&'a str>,
 }
 
 /// Formats a request's records for one device, each ending with a newline. Without a barrier there
@@ -87,20 +73,24 @@ pub fn format_records(
         .error
         .map(|error| clip_text(DeviceHasher::redact_tokens(hasher, error)));
     let time = prost_types::Timestamp::from(SystemTime::now()).to_string();
+    let time = serialized(&time);
 
     let mut lines = Vec::with_capacity(4 << 10);
-    let mut push = |kind, auth: &RawValue, response, error| {
+    let mut push = |kind: &str, auth: &str, response: Option<&str>, error: Option<&str>| {
+        let (kind, error) = (serialized(&kind), error.map(|error| serialized(&error)));
+        let fields = [
+            ("time", time.as_str()),
+            ("type", &kind),
+            ("auth", auth),
+            ("request", &request_part),
+        ];
+        let fields = fields
+            .into_iter()
+            .chain(response.map(|response| ("response", response)))
+            .chain(error.as_deref().map(|error| ("error", error)));
+        let json = tenure_json::join_object(fields);
+
         lines.extend_from_slice(device.prefix.as_bytes());
-        let line = Line {
-            time: &time,
-            kind,
-            auth,
-            request: &request_part,
-            response,
-            error,
-        };
-        // This cannot fail: it writes to memory, and all keys are strings.
-        let json = serde_json::to_string(&line).unwrap_or_default();
         lines.extend_from_slice(escape_line_separators(json).as_bytes());
         lines.push(b'\n');
     };
@@ -140,13 +130,18 @@ pub fn format_records(
         (_, Some(login)) => serialized(&login.to_audited(request)),
         _ => auth,
     };
-    push("response", &auth, Some(&response), error.as_deref());
+    push(
+        "response",
+        &auth,
+        Some(&serialized(&response)),
+        error.as_deref(),
+    );
     lines
 }
 
-fn serialized(part: &impl Serialize) -> Box<RawValue> {
+fn serialized(part: &impl Serialize) -> String {
     // This cannot fail, because all keys are strings.
-    to_raw_value(part).unwrap_or_default()
+    serde_json::to_string(part).unwrap_or_default()
 }
 
 /// Returns the record used to test a device. It is the same as Vault's.

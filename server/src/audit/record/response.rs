@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use tenure_backends::LoginUser;
 use tenure_proto::{Rpc, v1};
 
@@ -23,11 +22,9 @@ pub struct AuditedResponse<'a> {
     pub(super) login: Option<AuditedLogin<'a>>,
 }
 
-/// Vault's response envelope.
+/// Vault's response envelope, without its data.
 #[derive(Deserialize)]
-struct Envelope<'a> {
-    #[serde(borrow)]
-    data: Option<&'a RawValue>,
+struct Envelope {
     lease_id: String,
     warnings: Option<Vec<String>>,
     auth: Option<Box<RenderedAuth>>,
@@ -36,16 +33,18 @@ struct Envelope<'a> {
 impl<'a> AuditedResponse<'a> {
     /// Parses the HTTP form of a response. JSON without an envelope is treated entirely as data.
     pub fn from_json(body: &'a [u8]) -> Self {
-        match serde_json::from_slice::<Envelope<'_>>(body) {
+        let text = str::from_utf8(body).ok();
+
+        match serde_json::from_slice::<Envelope>(body) {
             Ok(envelope) => Self {
-                data: envelope.data.map(RawValue::get),
+                data: text.and_then(|text| tenure_json::field(text, "data")),
                 lease_id: envelope.lease_id.into(),
                 warnings: envelope.warnings.unwrap_or_default(),
                 auth: envelope.auth,
                 login: None,
             },
             Err(_) => Self {
-                data: str::from_utf8(body).ok(),
+                data: text,
                 ..Self::default()
             },
         }
