@@ -56,7 +56,7 @@ pub use framework::{
     failed_logins::{FailedLogins, LoginAttempt},
     fields, follow_up, google, help, hooks,
     hooks::{CredentialRevocation, DuePasswords},
-    https_server, intent, ldap,
+    https_server, intent, kubernetes, ldap,
     lockout::{LoginTracker, lock},
     mfa::MfaValidation,
     mysql_url,

@@ -22,6 +22,7 @@ pub mod hooks;
 pub mod https_server;
 pub mod intent;
 pub(crate) mod join;
+pub mod kubernetes;
 pub mod ldap;
 pub(crate) mod lockout;
 pub(crate) mod mfa;

@@ -16,10 +16,10 @@ use crate::{
     errors::{LOGIN_DENIED, NOT_FOUND},
     fields::Field,
     https_server,
+    kubernetes::{ApiServer, check_token},
     limits::KUBERNETES_KEYS_MAX,
     records::Record,
     request::Request,
-    setting::trimmed,
     x509::{pinning, rollback},
 };
 
@@ -77,6 +77,24 @@ impl Record for Config {
 }
 
 impl Config {
+    /// Returns the API server, with the defaults from Tenure's own pod.
+    pub fn api_server<'a, 'r: 'a>(
+        &'a self,
+        request: &Request<'r>,
+    ) -> Result<ApiServer<'a>, RequestError> {
+        let pod = match request.node_access() {
+            Some(node) if !self.disable_local_ca_jwt => request.service_account(node)?,
+            _ => None,
+        };
+
+        let configured = ApiServer {
+            host: &self.host,
+            ca_certificates: &self.ca_certificates,
+            token: &self.reviewer_jwt,
+        };
+        Ok(configured.with_defaults(pod))
+    }
+
     /// Returns whether any setting is left to the defaults from Tenure's pod.
     fn relies_on_pod(&self) -> bool {
         let has_defaults = self.ca_certificates.is_empty() || self.reviewer_jwt.is_empty();
@@ -93,14 +111,6 @@ impl Config {
         } else {
             Err(LOGIN_DENIED.with_cause("the token's issuer does not match the configured issuer"))
         }
-    }
-}
-
-fn check_token(field: &Field, token: String) -> Result<String, RequestError> {
-    if token.trim().chars().all(|c| c.is_ascii_graphic()) {
-        trimmed(field, token)
-    } else {
-        Err(RequestError::argument(field.name, "is not a valid token"))
     }
 }
 

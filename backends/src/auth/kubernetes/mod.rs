@@ -1,13 +1,11 @@
 //! The Kubernetes auth method: pods log in with their service account token. The token is verified
 //! with the TokenReview API, the cluster's public keys, or both.
 
-mod api;
 mod claims;
 mod config;
 mod namespace;
 mod review;
 mod role;
-pub(crate) mod selector;
 mod signature;
 
 #[cfg(test)]

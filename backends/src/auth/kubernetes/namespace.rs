@@ -1,11 +1,11 @@
 //! Decides whether a role admits a Kubernetes namespace, by its name or by its current labels.
 
-use serde_json::{Map, Value};
 use tenure_core::request_error::RequestError;
 
-use super::{api::ApiServer, config::Config, role::Role, selector::Selector};
+use super::{config::Config, role::Role};
 use crate::{
     external_call::{HttpMode, OutboundCall},
+    kubernetes::selector::{Selector, labels},
     request::Request,
 };
 
@@ -42,16 +42,16 @@ pub(super) fn admit(
         ));
     };
 
-    let api = ApiServer::new(request, config)?;
-    let Some(token) = api.reviewer_token.filter(|_| !config.host.is_empty()) else {
+    let api = config.api_server(request)?;
+    if api.token.is_empty() || api.host.is_empty() {
         return Ok(Admission::Unknown(
             "a namespace selector needs kubernetes_host, and token_reviewer_jwt unless Tenure \
              uses the token of its own pod",
         ));
-    };
+    }
 
     let response = request.call_http(OutboundCall {
-        request: api.get(&format!("/api/v1/namespaces/{namespace}"), token),
+        request: api.get(&format!("/api/v1/namespaces/{namespace}")),
         mode: HttpMode::Repeatable,
     })?;
     let Ok(response) = response else {
@@ -69,19 +69,4 @@ pub(super) fn admit(
         ),
         _ => Admission::Unknown("failed to read the namespace: the response is not valid"),
     })
-}
-
-/// Returns the labels in a response, or `None` if it does not describe this namespace.
-fn labels(body: &[u8], namespace: &str) -> Option<Map<String, Value>> {
-    let object: Value = serde_json::from_slice(body).ok()?;
-    let metadata = &object["metadata"];
-    if metadata["name"] != namespace {
-        return None;
-    }
-
-    match &metadata["labels"] {
-        Value::Null => Some(Map::new()),
-        Value::Object(labels) if labels.values().all(Value::is_string) => Some(labels.clone()),
-        _ => None,
-    }
 }

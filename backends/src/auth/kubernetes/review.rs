@@ -3,9 +3,10 @@
 use serde_json::{Value, json};
 use tenure_core::request_error::RequestError;
 
-use super::{api::ApiServer, claims::Claims, config::Config};
+use super::{claims::Claims, config::Config};
 use crate::{
     errors::{LOGIN_DENIED, UNREACHABLE},
+    kubernetes::ApiServer,
     request::Request,
 };
 
@@ -20,7 +21,7 @@ pub fn check(
     claims: &Claims,
     audience: &str,
 ) -> Result<(), RequestError> {
-    let api = ApiServer::new(request, config)?;
+    let api = config.api_server(request)?;
     let audiences = match audience {
         // Without this, the API rejects a token that was issued for other audiences.
         "" => json!(claims.audiences),
@@ -32,11 +33,12 @@ pub fn check(
         "spec": { "token": jwt, "audiences": audiences },
     });
 
-    let token = api.reviewer_token.unwrap_or(jwt);
-    let (status, body) = request.call_https(api.post(PATH, token, &review))?;
+    let token = if api.token.is_empty() { jwt } else { api.token };
+    let reviewer = ApiServer { token, ..api };
+    let (status, body) = request.call_https(reviewer.with_body("POST", PATH, &review))?;
     let body = match status {
         200 | 201 => serde_json::from_slice::<Value>(body).ok(),
-        401 | 403 if api.reviewer_token.is_none() => {
+        401 | 403 if api.token.is_empty() => {
             return Err(LOGIN_DENIED.with_cause(
                 "Kubernetes rejected the token, or its service account may not review \
                  tokens and token_reviewer_jwt is not set",

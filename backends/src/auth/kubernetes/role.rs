@@ -2,14 +2,14 @@
 
 use tenure_core::{request_error::RequestError, token::matches_glob, types::ClusterVersion};
 
-use super::{config::Config, selector::Selector};
+use super::config::Config;
 use crate::{
     Comparison,
     auth::token_fields::TokenFields,
     backend::Reply,
     declare::{Declared, record},
     errors::{LOGIN_DENIED, NOT_FOUND},
-    fields::Field,
+    kubernetes::selector::check_selector,
     records::Record,
     request::{Request, Scope},
 };
@@ -76,14 +76,6 @@ impl Role {
             Err(LOGIN_DENIED.with_cause("the token's audience does not match the role's audience"))
         }
     }
-}
-
-fn check_selector(field: &Field, source: String) -> Result<String, RequestError> {
-    if !source.is_empty() {
-        Selector::parse(&source).map_err(|problem| RequestError::argument(field.name, problem))?;
-    }
-
-    Ok(source)
 }
 
 /// Returns why a role's namespace selector has no effect, if it has none.

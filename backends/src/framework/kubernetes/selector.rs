@@ -1,10 +1,13 @@
 //! Kubernetes label selectors, written as JSON or YAML.
 
 use serde_json::{Map, Value};
-use tenure_core::types::text;
+use tenure_core::{request_error::RequestError, types::text};
+
+use crate::fields::Field;
 
 const SELECTOR_BYTES_MAX: usize = 16 << 10;
-/// A valid selector has four levels.
+const EXAMPLE: &str = r#"{"matchLabels": {"team": "shop"}}"#;
+/// A valid selector or list of rules has four levels.
 const DEPTH_MAX: usize = 8;
 
 /// Requirements that a set of labels must all meet. There is at least one.
@@ -22,7 +25,7 @@ impl Selector {
     /// Parses a selector. An unknown key is an error, because skipping it would match more.
     pub fn parse(source: &str) -> Result<Self, String> {
         let mut requirements = Vec::new();
-        for (name, value) in parse_object(source)? {
+        for (name, value) in parse_object(source, SELECTOR_BYTES_MAX, EXAMPLE)? {
             match (name.as_str(), value) {
                 ("matchLabels" | "matchExpressions", Value::Null) => {}
                 ("matchLabels", Value::Object(labels)) => {
@@ -44,9 +47,10 @@ impl Selector {
         }
 
         if requirements.is_empty() {
-            return Err("selects no label; to allow all namespaces, set \
-                        bound_service_account_namespaces to *"
-                .to_owned());
+            return Err(
+                "selects no label; to allow all namespaces, put * in the role's list of them"
+                    .to_owned(),
+            );
         }
 
         Ok(Self(requirements))
@@ -114,10 +118,38 @@ impl Requirement {
     }
 }
 
+/// Validates a setting that holds a selector, or is empty.
+pub(crate) fn check_selector(field: &Field, source: String) -> Result<String, RequestError> {
+    if !source.is_empty() {
+        Selector::parse(&source).map_err(|problem| RequestError::argument(field.name, problem))?;
+    }
+
+    Ok(source)
+}
+
+/// Returns the labels in a response, or `None` if it does not describe this namespace.
+pub(crate) fn labels(body: &[u8], namespace: &str) -> Option<Map<String, Value>> {
+    let object: Value = serde_json::from_slice(body).ok()?;
+    let metadata = &object["metadata"];
+    if metadata["name"] != namespace {
+        return None;
+    }
+
+    match &metadata["labels"] {
+        Value::Null => Some(Map::new()),
+        Value::Object(labels) if labels.values().all(Value::is_string) => Some(labels.clone()),
+        _ => None,
+    }
+}
+
 /// Parses YAML, which includes JSON. A repeated key is an error.
-fn parse_object(source: &str) -> Result<Map<String, Value>, String> {
-    if source.len() > SELECTOR_BYTES_MAX {
-        return Err(format!("must be at most {SELECTOR_BYTES_MAX} bytes"));
+pub(crate) fn parse_object(
+    source: &str,
+    bytes_max: usize,
+    example: &str,
+) -> Result<Map<String, Value>, String> {
+    if source.len() > bytes_max {
+        return Err(format!("must be at most {bytes_max} bytes"));
     }
 
     let options = serde_saphyr::options! {
@@ -126,7 +158,7 @@ fn parse_object(source: &str) -> Result<Map<String, Value>, String> {
     };
     match serde_saphyr::from_str_with_options(text::without_bom(source), options) {
         Ok(Value::Object(object)) => Ok(object),
-        Ok(_) => Err(r#"must be an object, such as {"matchLabels": {"team": "shop"}}"#.to_owned()),
+        Ok(_) => Err(format!("must be an object, such as {example}")),
         Err(error) => Err(format!("is not valid JSON or YAML: {error}")),
     }
 }
