@@ -501,8 +501,9 @@ impl TestCluster {
     /// Confirms that the only credential was created.
     pub fn confirm_credential(&mut self) {
         let key = self.rows::<Credentials>().remove(0).key;
-        let confirmed =
-            self.commit(|context, random| lease::credential::confirm(context, &key, random));
+        let confirmed = self.commit(|context, random| {
+            lease::credential::confirm(context, &key, &Default::default(), random)
+        });
         assert!(confirmed.unwrap());
     }
 

@@ -6,7 +6,10 @@ use tenure_backends::database::{
     DatabaseOutcome, DatabaseServer, DatabaseUserRevocation, Statements,
 };
 use tenure_core::{
-    barrier::NameChain, lease::credential::ChangeOutcome, state::ConnectionKey, types::UnixMillis,
+    barrier::NameChain,
+    lease::credential::{ChangeOutcome, CreationDetails},
+    state::ConnectionKey,
+    types::UnixMillis,
 };
 use tokio::time::Instant;
 use zeroize::Zeroizing;
@@ -60,6 +63,27 @@ pub enum CreationResult {
     Rejected(String),
     /// The external system did not respond.
     Unreachable(String),
+}
+
+/// An attempt to create a credential.
+pub struct Creation {
+    /// The result for the caller.
+    pub result: CreationResult,
+    /// Whether any part of the credential may now exist.
+    pub change: ChangeOutcome,
+    /// What to store with the credential, whether it is delivered or not.
+    pub details: CreationDetails,
+}
+
+impl From<(CreationResult, ChangeOutcome)> for Creation {
+    fn from((result, change): (CreationResult, ChangeOutcome)) -> Self {
+        let details = CreationDetails::default();
+        Self {
+            result,
+            change,
+            details,
+        }
+    }
 }
 
 /// The user whose password is rotated, and the statements that set it.

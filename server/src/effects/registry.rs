@@ -18,7 +18,7 @@ use super::{
     aws::AwsDriver,
     cloud_driver::CloudDriver,
     documents::DocumentCache,
-    driver::{CreationResult, DatabaseDriver, IsInTime, UserMarker},
+    driver::{Creation, CreationResult, DatabaseDriver, IsInTime, UserMarker},
     ldap::LdapDriver,
 };
 use crate::limits::{AWS_ISSUE_BEGIN_MS_MAX, DATABASE_ISSUE_BEGIN_MS_MAX};
@@ -112,17 +112,20 @@ impl Drivers {
     }
 
     /// Creates a credential, provided that `is_in_time` returns true when the request is sent.
-    /// `marker` is recorded with a database user. Also returns whether the credential now exists.
+    /// `marker` is recorded with it, where that is possible.
     pub async fn create(
         &self,
         spec: &CreateCredential,
         marker: UserMarker<'_>,
         is_in_time: IsInTime<'_>,
         deadline: Instant,
-    ) -> (CreationResult, ChangeOutcome) {
+    ) -> Creation {
         let call = match spec {
             CreateCredential::Aws(spec) => {
-                return self.aws.create(spec, is_in_time, deadline).await;
+                return self
+                    .aws
+                    .create(spec, marker.cluster, is_in_time, deadline)
+                    .await;
             }
             CreateCredential::Database(call) => call,
         };
@@ -149,7 +152,7 @@ impl Drivers {
             }
             DatabaseOutcome::Unreachable(problem) => CreationResult::Unreachable(problem),
         };
-        (result, created)
+        (result, created).into()
     }
 
     /// Revokes credentials of one connection. Returns one entry per credential: `None` if it was

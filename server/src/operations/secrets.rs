@@ -16,7 +16,7 @@ use super::{
 use crate::{
     error::Error,
     pipeline::{
-        Access, Call, ListCall, ListHooks, Planned, Scope, UnauthenticatedPlan,
+        Access, Call, Generated, ListCall, ListHooks, Planned, Scope, UnauthenticatedPlan,
         UnauthenticatedScope, wrap::wrapping_unsupported,
     },
     random::SystemRandom,
@@ -116,8 +116,9 @@ macro_rules! path_calls {
 
 path_calls! {
     ReadRequest, Read, Read, |call| &call.data, |reply| read(reply), {
-        fn complete(answer: &mut v1::ReadResponse, drawn: Vec<u8>) {
-            answer.data = drawn;
+        fn complete(response: &mut v1::ReadResponse, generated: Generated) {
+            generated.limit(&mut response.lease_duration, &mut response.warnings);
+            response.data = generated.data;
         }
 
         fn plan_unauthenticated(
@@ -248,8 +249,9 @@ impl Call for v1::WriteRequest {
         Target::runs_on_standby(context, &self.path)
     }
 
-    fn complete(response: &mut v1::WriteResponse, generated: Vec<u8>) {
-        response.data = generated;
+    fn complete(response: &mut v1::WriteResponse, generated: Generated) {
+        generated.limit(&mut response.lease_duration, &mut response.warnings);
+        response.data = generated.data;
     }
 
     /// The first attempt may have created the entry, so a retry is allowed by the permission for

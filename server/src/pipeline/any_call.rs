@@ -16,15 +16,15 @@ use tenure_proto::Rpc;
 use zeroize::Zeroizing;
 
 use super::{
-    Access, Call, CallResponse, Effect, EffectContext, ListOptions, Planned, Scope, ShareCharge,
-    UnauthenticatedEndpoint, UnauthenticatedPlan, UnauthenticatedScope,
+    Access, Call, CallResponse, Effect, EffectContext, Generated, ListOptions, Planned, Scope,
+    ShareCharge, UnauthenticatedEndpoint, UnauthenticatedPlan, UnauthenticatedScope,
 };
 use crate::error::Error;
 
 /// Adds the secrets that an external system generated to an encoded, planned response.
-pub type CompleteResponse = fn(Bytes, Vec<u8>) -> Result<CallResponse, Error>;
+pub type CompleteResponse = fn(Bytes, Generated) -> Result<CallResponse, Error>;
 
-fn complete<C: Call>(planned: Bytes, generated: Vec<u8>) -> Result<CallResponse, Error> {
+fn complete<C: Call>(planned: Bytes, generated: Generated) -> Result<CallResponse, Error> {
     let mut response: C::Answer = CallResponse::encoded(planned).into_message()?;
     C::complete(&mut response, generated);
     Ok(CallResponse::new(response))

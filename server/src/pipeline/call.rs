@@ -14,7 +14,7 @@ use tenure_core::{
 use tenure_proto::Rpc;
 use tokio::time::Instant;
 
-use super::{ListHooks, ListWindow, Planned, UnauthenticatedPlan};
+use super::{Generated, ListHooks, ListWindow, Planned, UnauthenticatedPlan};
 use crate::{error::Error, instance::Instance, requester::Requester};
 
 /// Where a call is executed.
@@ -183,8 +183,8 @@ pub trait Call: Rpc {
         None
     }
 
-    /// Adds the secrets that an external system generated, as a JSON object, to a planned response.
-    fn complete(_response: &mut Self::Answer, _generated: Vec<u8>) {}
+    /// Adds the secrets that an external system generated to a planned response.
+    fn complete(_response: &mut Self::Answer, _generated: Generated) {}
 }
 
 /// Returns the logical path prefix of a method's service.

@@ -3,13 +3,46 @@
 //! transaction that confirms the credential by extending its short initial lease to the full TTL.
 
 use bytes::Bytes;
-use tenure_core::{dedupe::SavedResponse, state::Txn, token, types::Secret};
+use tenure_core::{
+    dedupe::SavedResponse,
+    state::Txn,
+    token,
+    types::{Secret, Ttl},
+};
 use zeroize::Zeroizing;
 
 use super::{
     AnyCall, CallResponse, Context, Pipeline, any_call::CompleteResponse, wrap::ResponseWrapper,
 };
 use crate::error::Error;
+
+/// What an external system returned for a new credential.
+pub struct Generated {
+    /// The response's data, as a JSON object.
+    pub data: Vec<u8>,
+    /// The credential's lifetime, if the system has limited it.
+    pub ttl_max: Option<Ttl>,
+}
+
+impl Generated {
+    /// Limits the TTL that a planned response reports, and adds a warning if that shortens it.
+    pub fn limit(
+        &self,
+        lease_duration: &mut Option<prost_types::Duration>,
+        warnings: &mut Vec<String>,
+    ) {
+        let seconds = self
+            .ttl_max
+            .and_then(|ttl| i64::try_from(ttl.as_seconds()).ok());
+
+        if let Some((planned, seconds)) = lease_duration.as_mut().zip(seconds)
+            && seconds < planned.seconds
+        {
+            planned.seconds = seconds;
+            warnings.push(format!("the external system limits the credential to {seconds} seconds, so the lease is shortened"));
+        }
+    }
+}
 
 /// A response that is waiting for its externally generated secret.
 pub(super) struct DeferredResponse {
@@ -40,10 +73,10 @@ impl DeferredResponse {
     pub(super) fn finish(
         &self,
         context: token::Context<'_>,
-        generated: &Zeroizing<Vec<u8>>,
+        generated: Generated,
         txn: &mut Txn,
     ) -> Result<SavedResponse, Error> {
-        let response = (self.complete)(self.planned.clone(), generated.to_vec())?;
+        let response = (self.complete)(self.planned.clone(), generated)?;
         let response = match &self.wrapping {
             None => response,
             Some(wrapping) => {

@@ -13,7 +13,9 @@ use std::{
 use tenure_backends::follow_up::{AwaitedRevocation, FollowUp, PendingCredential};
 use tenure_core::{
     dedupe::SavedResponse,
-    lease::credential::{self, ChangeOutcome, PendingRevocations, RevocationTarget},
+    lease::credential::{
+        self, ChangeOutcome, CreationDetails, PendingRevocations, RevocationTarget,
+    },
     state::View,
     types::{MountId, Namespace, UnixMillis, limits::CLEANUP_ROWS_MAX},
 };
@@ -25,11 +27,13 @@ use tokio::{
 use tonic::Code;
 use zeroize::Zeroizing;
 
-use super::{AnyCall, CallResponse, Context, Pipeline, deferred_response::DeferredResponse};
+use super::{
+    AnyCall, CallResponse, Context, Generated, Pipeline, deferred_response::DeferredResponse,
+};
 use crate::{
     effects::{
         credentials::{CredentialManager, TxnPlanner, commit},
-        driver::{CreationResult, IssueStamp, UserMarker},
+        driver::{Creation, CreationResult, IssueStamp, UserMarker},
         passwords,
         registry::Drivers,
     },
@@ -180,24 +184,30 @@ impl IssueTask {
             },
         };
         let creation = drivers.create(&self.issue.create, marker, &may_still_begin, deadline);
-        let (result, created) = creation.await;
+        let Creation {
+            result,
+            change,
+            details,
+        } = creation.await;
 
         // With a request ID, a caller that has disconnected can still fetch the response.
         let can_be_delivered = !caller.is_closed() || self.issue.request.is_some();
         let outcome = match result {
-            CreationResult::Done(generated) if can_be_delivered => self.confirm(generated).await,
+            CreationResult::Done(generated) if can_be_delivered => {
+                self.confirm(generated, &details).await
+            }
             CreationResult::Done(_) => {
-                self.abandon(created).await;
+                self.abandon(change, &details).await;
                 Err(Error::deadline(Applied::No))
             }
             CreationResult::Rejected(problem) => {
-                self.abandon(created).await;
+                self.abandon(change, &details).await;
                 let message = format!("the external system rejected the request: {problem}");
                 let code = Code::FailedPrecondition;
                 Err(Error::new(code, "SYSTEM_REFUSED", message))
             }
             CreationResult::Unreachable(problem) => {
-                self.abandon(created).await;
+                self.abandon(change, &details).await;
                 let message = format!("failed to reach the external system: {problem}");
                 Err(Error::new(
                     Code::Unavailable,
@@ -210,23 +220,31 @@ impl IssueTask {
         let is_issued = outcome.is_ok();
         if caller.send(outcome).is_err() && is_issued && self.issue.request.is_none() {
             // The caller is gone and cannot fetch the response, so revoke the credential.
-            self.abandon(ChangeOutcome::Finished).await;
+            self.abandon(ChangeOutcome::Finished, &details).await;
         }
     }
 
     /// Confirms the credential: extends its short initial lease to the full TTL, and saves the
     /// response under the request ID.
-    async fn confirm(&self, generated: Option<Zeroizing<Vec<u8>>>) -> IssueOutcome {
+    async fn confirm(
+        &self,
+        generated: Option<Zeroizing<Vec<u8>>>,
+        details: &CreationDetails,
+    ) -> IssueOutcome {
         let issue = &self.issue;
         let is_confirmed = AtomicBool::new(false);
         let completed = Mutex::new(None);
         let confirm: TxnPlanner<'_> = &|context, random| {
-            let plan = credential::confirm(context, &issue.lease, random)?;
+            let plan = credential::confirm(context, &issue.lease, details, random)?;
             let mut txn = plan.txn;
             is_confirmed.store(plan.response, Relaxed);
 
             let deferred_response = match (&self.deferred_response, &generated) {
                 (Some(deferred_response), Some(generated)) if plan.response => {
+                    let generated = Generated {
+                        data: generated.to_vec(),
+                        ttl_max: details.ttl_max,
+                    };
                     Some(deferred_response.finish(context, generated, &mut txn)?)
                 }
                 _ => None,
@@ -263,10 +281,10 @@ impl IssueTask {
 
     /// Revokes the lease now. If that fails, the lease expires soon anyway, because it still has
     /// its short initial TTL.
-    async fn abandon(&self, created: ChangeOutcome) {
+    async fn abandon(&self, created: ChangeOutcome, details: &CreationDetails) {
         let issue = &self.issue;
         let abandon: TxnPlanner<'_> = &|context, random| {
-            let mut txn = credential::abandon(context, &issue.lease, created, random)?;
+            let mut txn = credential::abandon(context, &issue.lease, created, details, random)?;
             if let Some(request) = &issue.request {
                 request.abandon(context.view, &mut txn)?;
             }

@@ -7,7 +7,7 @@
 
 use tenure_core::{
     dedupe::DedupeError,
-    lease::credential::{self, ChangeOutcome},
+    lease::credential::{self, ChangeOutcome, CreationDetails},
     state::IssueAttempt,
     token,
 };
@@ -37,7 +37,13 @@ pub(super) fn replace(
         return Err(DedupeError::Pending.into());
     }
     let outcome = ChangeOutcome::Interrupted;
-    let mut txn = credential::abandon(context, &old.lease, outcome, &mut SystemRandom)?;
+    let mut txn = credential::abandon(
+        context,
+        &old.lease,
+        outcome,
+        &CreationDetails::default(),
+        &mut SystemRandom,
+    )?;
     txn.append(retry.txn);
     Ok(Planned { txn, ..retry })
 }

@@ -75,6 +75,7 @@ pub use self::{
         UnauthenticatedEndpoint, UnauthenticatedScope,
     },
     context::{CallOptions, Context, token_from_metadata},
+    deferred_response::Generated,
     expected_mount::ExpectedMount,
     external_work::ExternalWork,
     list_window::ListWindow,

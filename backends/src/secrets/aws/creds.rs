@@ -223,6 +223,7 @@ fn issue_user(
         ttl: TtlRequest::new(ttls.default),
         max_ttl: ttls.max,
         renewable: true,
+        late_creation_ms: 0,
     };
 
     let steps = AwsCredentialSteps {

@@ -273,6 +273,7 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         ttl: TtlRequest::new(optional_ttl(role.default_ttl)),
         max_ttl: optional_ttl(role.max_ttl),
         renewable: true,
+        late_creation_ms: 0,
     };
 
     let statements = Statements {

@@ -223,6 +223,7 @@ fn unconfirmed_credential_is_queued_for_revocation() {
             context,
             &key,
             credential::ChangeOutcome::Interrupted,
+            &Default::default(),
             random,
         )?;
         Ok::<_, RequestError>(Plan { txn, response: () })

@@ -39,6 +39,26 @@ pub struct NewCredential<'a> {
     pub max_ttl: Option<Ttl>,
     /// Whether the lease can be renewed.
     pub renewable: bool,
+    /// How long after the issue deadline an interrupted creation may still take effect. Its
+    /// revocation is repeated then.
+    pub late_creation_ms: u64,
+}
+
+/// What became known about a credential while it was created.
+#[derive(Default)]
+pub struct CreationDetails {
+    /// Replaces [`NewCredential::data`].
+    pub data: Option<Secret<Vec<u8>>>,
+    /// The lifetime that the external system gave the credential. The lease does not exceed it.
+    pub ttl_max: Option<Ttl>,
+}
+
+impl CreationDetails {
+    fn apply(&self, record: &mut CredentialRecord) {
+        if let Some(data) = &self.data {
+            record.data = data.clone();
+        }
+    }
 }
 
 /// Grants the lease before the credential is created. The lease is hidden until it is
@@ -79,7 +99,11 @@ pub fn issue(
         token: *caller.entry().hash(),
         created: context.now,
         data: new.data,
-        creation_deadline: Some(context.now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX)),
+        creation_deadline: Some(
+            context
+                .now
+                .saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX + new.late_creation_ms),
+        ),
         failures: 0,
         last_failure: None,
         queued: None,
@@ -232,6 +256,7 @@ pub(in crate::lease) fn renewal_ttls(
 pub fn confirm(
     context: Context<'_>,
     key: &NameChain,
+    details: &CreationDetails,
     random: &mut dyn Random,
 ) -> Result<Plan<bool>, LeaseError> {
     let view = context.view;
@@ -244,7 +269,7 @@ pub fn confirm(
         None => None,
     };
     let Some(mut lease) = valid else {
-        let txn = abandon(context, key, ChangeOutcome::Finished, random)?;
+        let txn = abandon(context, key, ChangeOutcome::Finished, details, random)?;
         return Ok(Plan {
             txn,
             response: false,
@@ -260,6 +285,9 @@ pub fn confirm(
 
     let record = &mut lease.row.value;
     txn.delete::<TimeIndex>(&due(record.expires));
+    if let Some(ttl_max) = details.ttl_max {
+        record.creation_ttl = record.creation_ttl.min(ttl_max);
+    }
     let full_expiry = context.now.saturating_add(record.creation_ttl);
     let batch_token_expiry = record
         .batch
@@ -273,6 +301,7 @@ pub fn confirm(
     txn.update(barrier, &lease.row, random)?;
 
     if let Some(mut credential) = view.get::<Credentials>(key)? {
+        details.apply(&mut credential.value);
         credential.value.creation_deadline = None;
         txn.update(barrier, &credential, random)?;
     }
@@ -304,6 +333,7 @@ pub fn abandon(
     context: Context<'_>,
     key: &NameChain,
     outcome: ChangeOutcome,
+    details: &CreationDetails,
     random: &mut dyn Random,
 ) -> Result<Txn, LeaseError> {
     let view = context.view;
@@ -317,8 +347,10 @@ pub fn abandon(
     let Some(mut row) = view.get::<Credentials>(key)? else {
         return Ok(txn);
     };
+    details.apply(&mut row.value);
     match outcome {
-        ChangeOutcome::Interrupted => {}
+        ChangeOutcome::Interrupted if details.data.is_none() => {}
+        ChangeOutcome::Interrupted => txn.update(barrier, &row, random)?,
         ChangeOutcome::NoEffect => delete_credential(view, &mut txn, &row),
         ChangeOutcome::Finished => {
             row.value.creation_deadline = None;

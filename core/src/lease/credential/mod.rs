@@ -13,8 +13,8 @@ mod waiting;
 
 pub(super) use issuance::renewal_ttls;
 pub use issuance::{
-    ChangeOutcome, LocalCredential, NewCredential, RoleTtls, abandon, confirm, grant_self_expiring,
-    issue, issue_local,
+    ChangeOutcome, CreationDetails, LocalCredential, NewCredential, RoleTtls, abandon, confirm,
+    grant_self_expiring, issue, issue_local,
 };
 pub(crate) use revocation_queue::mount_has_credentials;
 pub(super) use revocation_queue::queue;

@@ -61,6 +61,7 @@ impl TestCluster {
                 ttl: TtlRequest::from(ttl("10m")),
                 max_ttl: Some(ttl("30m")),
                 renewable: true,
+                late_creation_ms: 0,
             };
             credential::issue(context, &caller, new, random)
         });
@@ -81,7 +82,9 @@ impl TestCluster {
 
     fn confirm(&mut self, id: &LeaseId) -> bool {
         let key = self.view().name_chain(id.segments());
-        let confirmed = self.commit(|context, random| credential::confirm(context, &key, random));
+        let confirmed = self.commit(|context, random| {
+            credential::confirm(context, &key, &Default::default(), random)
+        });
         confirmed.unwrap()
     }
 
@@ -193,7 +196,13 @@ fn credential_with_creation_in_flight_is_revoked_again() {
     let id = cluster.issue(&root, &mount);
     let key = cluster.barrier.name_chain(&Namespace::ROOT, id.segments());
     cluster.commit_txn(|context, random| {
-        credential::abandon(context, &key, ChangeOutcome::NoEffect, random)
+        credential::abandon(
+            context,
+            &key,
+            ChangeOutcome::NoEffect,
+            &Default::default(),
+            random,
+        )
     });
     assert_eq!(cluster.credential_rows().1, 0);
 }
@@ -336,7 +345,13 @@ fn pending_reports_only_the_targeted_revocations() {
     let id = cluster.issue(&root, &mount);
     let key = cluster.barrier.name_chain(&Namespace::ROOT, id.segments());
     cluster.commit_txn(|context, random| {
-        credential::abandon(context, &key, ChangeOutcome::Interrupted, random)
+        credential::abandon(
+            context,
+            &key,
+            ChangeOutcome::Interrupted,
+            &Default::default(),
+            random,
+        )
     });
     for (wait, left) in [(0, 2), (CREDENTIAL_ISSUE_MS_MAX, 1)] {
         cluster.advance_ms(wait);

@@ -100,6 +100,7 @@ impl Fixture {
             ttl: TtlRequest::Default,
             max_ttl: None,
             renewable: true,
+            late_creation_ms: 0,
         };
 
         self.store(namespace, |context, txn, random| {

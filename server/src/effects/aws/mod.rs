@@ -16,14 +16,13 @@ use tenure_backends::{
         AwsUserRevocation, AwsValues,
     },
 };
-use tenure_core::lease::credential::ChangeOutcome;
 use tenure_outbound::aws::{keys::CredentialChain, query::AwsError};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::query::{AwsSession, send_action, verify_identity};
 use super::{
     cloud_driver::CloudDriver,
-    driver::{CreationResult, IsInTime},
+    driver::{ClusterId, Creation, IsInTime},
 };
 use crate::limits::AWS_NEW_KEYS_POLL_MS;
 
@@ -36,12 +35,27 @@ pub struct AwsDriver {
 
 #[tonic::async_trait]
 impl CloudDriver for AwsDriver {
-    type Call = AwsCall;
-    type Outcome = AwsOutcome;
     type Creation = AwsCredentialSteps;
     type Revocation = AwsUserRevocation;
 
-    async fn call(&self, call: &AwsCall, deadline: Instant) -> AwsOutcome {
+    async fn create(
+        &self,
+        spec: &AwsCredentialSteps,
+        _cluster: Option<ClusterId>,
+        is_in_time: IsInTime<'_>,
+        deadline: Instant,
+    ) -> Creation {
+        self.run_steps(spec, is_in_time, deadline).await.into()
+    }
+
+    async fn revoke(&self, users: &[AwsUserRevocation]) -> Result<Vec<Option<String>>, String> {
+        self.delete_users(users).await
+    }
+}
+
+impl AwsDriver {
+    /// Executes a call that a backend makes while it plans a request.
+    pub async fn call(&self, call: &AwsCall, deadline: Instant) -> AwsOutcome {
         let result = async {
             match &call.operation {
                 AwsOperation::VerifyIdentity(signed) => {
@@ -65,21 +79,6 @@ impl CloudDriver for AwsDriver {
         }
     }
 
-    async fn create(
-        &self,
-        spec: &AwsCredentialSteps,
-        is_in_time: IsInTime<'_>,
-        deadline: Instant,
-    ) -> (CreationResult, ChangeOutcome) {
-        self.run_steps(spec, is_in_time, deadline).await
-    }
-
-    async fn revoke(&self, users: &[AwsUserRevocation]) -> Result<Vec<Option<String>>, String> {
-        self.delete_users(users).await
-    }
-}
-
-impl AwsDriver {
     /// Returns the source of the node's own credentials and settings.
     fn node_chain(&self, _: NodeAccess) -> &CredentialChain {
         &self.credential_chain

@@ -11,7 +11,10 @@ use tenure_core::{
 };
 use tenure_outbound::aws::query::{encode_form, parse_response};
 
+use tenure_core::lease::credential::ChangeOutcome;
+
 use super::*;
+use crate::effects::driver::CreationResult;
 use crate::effects::mock_server::{Responder, mock_server};
 
 mod credential_chain;
@@ -148,7 +151,10 @@ async fn user_may_exist_after_a_server_error() {
             actions: vec![AwsAction::iam("CreateUser")],
             to_json: |_| None,
         };
-        let (_, created) = driver().create(&spec, &|| true, deadline()).await;
+        let created = driver()
+            .create(&spec, None, &|| true, deadline())
+            .await
+            .change;
         assert_eq!(
             (created, received.lock().await.len()),
             (expected, request_count)
@@ -215,7 +221,10 @@ async fn creation_waits_for_a_new_user_and_reports_throttling_as_an_outage() {
             ],
             to_json: |values| values.get("AccessKeyId").map(str::to_owned),
         };
-        driver().create(&spec, &|| true, deadline()).await.0
+        driver()
+            .create(&spec, None, &|| true, deadline())
+            .await
+            .result
     };
     let eventually: &'static [&'static str] = &[
         "<R/>",

@@ -12,7 +12,10 @@ use super::{
     query::{AwsSession, send_action},
 };
 use crate::{
-    effects::driver::{CreationResult, IsInTime},
+    effects::{
+        cloud_driver::until_outage,
+        driver::{CreationResult, IsInTime},
+    },
     limits::{AWS_CONCURRENT_USER_DELETIONS, AWS_DELETE_USER_MS_MAX, AWS_NEW_USER_RETRIES},
 };
 
@@ -149,17 +152,7 @@ impl AwsDriver {
             Err(error) => Ok(Some(error.into_message())),
         });
 
-        // Report only the users before the first account-wide error.
-        let mut processed = Vec::with_capacity(users.len());
-        for result in results {
-            match result {
-                Ok(result) => processed.push(result),
-                Err(problem) if processed.is_empty() => return Err(problem),
-                Err(_) => break,
-            }
-        }
-
-        Ok(processed)
+        until_outage(results)
     }
 
     async fn revoke_user(&self, user: &AwsUserRevocation) -> Result<(), AwsError> {

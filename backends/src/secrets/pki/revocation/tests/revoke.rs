@@ -129,7 +129,13 @@ fn end_leases(cluster: &mut TestCluster) {
     let credentials = cluster.rows::<Credentials>();
     for row in &credentials {
         let ended = cluster.commit(|context, random| {
-            let txn = credential::abandon(context, &row.key, ChangeOutcome::Interrupted, random);
+            let txn = credential::abandon(
+                context,
+                &row.key,
+                ChangeOutcome::Interrupted,
+                &Default::default(),
+                random,
+            );
             txn.map(|txn| Plan { txn, response: () })
         });
         ended.unwrap();
