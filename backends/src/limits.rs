@@ -146,6 +146,18 @@ pub const PKI_NAME_BYTES_MAX: usize = 2_048;
 pub const PKI_CERTIFICATE_BYTES_MAX: usize = 128 << 10;
 /// Maximum number of principals in an SSH certificate. OpenSSH rejects more.
 pub const SSH_PRINCIPALS_MAX: usize = 256;
+/// Maximum size of the rules of a Kubernetes role.
+pub const KUBERNETES_RULES_BYTES_MAX: usize = 64 << 10;
+/// Maximum number of extra labels, and of extra annotations, of a Kubernetes role.
+pub const KUBERNETES_LABELS_MAX: usize = 64;
+/// Maximum number of audiences of a Kubernetes token.
+pub const KUBERNETES_AUDIENCES_MAX: usize = 16;
+/// The shortest lifetime for which Kubernetes issues a token.
+pub const KUBERNETES_TOKEN_TTL_S_MIN: u64 = 600;
+/// How long after the issue deadline the objects of an interrupted creation are deleted again. By
+/// default, the API server works on a request for at most a minute.
+pub const KUBERNETES_LATE_CREATION_MS: u64 = 60_000;
+
 /// Maximum number of public keys of a Kubernetes cluster. Each token is checked against all of
 /// them.
 pub const KUBERNETES_KEYS_MAX: usize = 16;

@@ -20,6 +20,7 @@ use crate::{
 /// All backends. Register a new backend here.
 pub static ALL: &[&Backend] = &[
     &secrets::aws::BACKEND,
+    &secrets::kubernetes::BACKEND,
     &secrets::kv::V1,
     &secrets::kv::V2,
     &secrets::cubbyhole::BACKEND,
@@ -199,7 +200,7 @@ mod tests {
             "options: kv accepts only the \"version\" option"
         );
         let unknown = check(MountKind::Secrets, "none", &[]);
-        assert!(unknown.contains("available types: aws, database, kv, "));
+        assert!(unknown.contains("available types: aws, database, kubernetes, kv, "));
         for (kind, name) in [
             (MountKind::Secrets, "cubbyhole"),
             (MountKind::Secrets, "none"),

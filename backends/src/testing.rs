@@ -380,6 +380,9 @@ impl TestCluster {
             ExternalCall::ActiveApiAddress => {
                 ExternalResult::ActiveApiAddress(Some("https://tenure.test".to_owned()))
             }
+            ExternalCall::KubernetesAddress(_) => {
+                ExternalResult::KubernetesAddress(Ok("https://own-cluster.test".to_owned()))
+            }
             ExternalCall::ServiceAccount(_) => {
                 ExternalResult::ServiceAccount(self.service_account.clone())
             }

@@ -7,7 +7,7 @@ use crate::{
     database, dependencies,
     error::{Error, Result},
     fields::{self, Adapt},
-    kv, ldap, leftovers,
+    kubernetes, kv, ldap, leftovers,
     migration::Migration,
     mounts::Mount,
     record::Record,
@@ -127,6 +127,10 @@ impl Contents<'_> {
                     "Keep them on the source, or use dynamic credentials.",
                 );
                 self.report("static-roles/", finding).await;
+            }
+            Adapter::KubernetesEngine => {
+                self.settings("config", None, kubernetes::config).await;
+                self.roles("roles/", kubernetes::role).await;
             }
             Adapter::Pki => self.copy_pki().await,
             Adapter::Ssh => {

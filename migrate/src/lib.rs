@@ -25,6 +25,7 @@ mod http;
 mod id_map;
 mod identity;
 mod identity_tokens;
+mod kubernetes;
 mod kv;
 mod kv_plan;
 mod ldap;

@@ -284,6 +284,13 @@ pub const AWS_NEW_KEYS_POLL_MS: u64 = 500;
 pub const AWS_DELETE_USER_MS_MAX: u64 = 20_000;
 /// Number of IAM users deleted concurrently per account. AWS throttles higher rates.
 pub const AWS_CONCURRENT_USER_DELETIONS: usize = 8;
+/// A Kubernetes credential takes up to four creations. The last must start within this time after
+/// the lease was committed.
+pub const KUBERNETES_ISSUE_BEGIN_MS_MAX: u64 = 10_000;
+/// Timeout for deleting the Kubernetes objects of one lease.
+pub const KUBERNETES_DELETE_MS_MAX: u64 = 20_000;
+/// Number of Kubernetes credentials revoked concurrently per mount.
+pub const KUBERNETES_CONCURRENT_REVOCATIONS: usize = 8;
 /// Number of credentials revoked in one batch per connection.
 pub const CREDENTIAL_REVOCATION_BATCH: usize = 32;
 /// When many credentials expire together, each step is followed by a pause of this many times its

@@ -12,6 +12,7 @@ use tenure_core::{
 use super::{
     aws::AwsCredentialSteps,
     database::{DatabaseCall, DatabaseServer},
+    kubernetes::KubernetesCreation,
 };
 
 /// The work that a plan leaves for after its commit. None of it is done if the request fails.
@@ -100,13 +101,18 @@ pub enum CreateCredential {
     Database(DatabaseCall),
     /// A sequence of AWS actions.
     Aws(AwsCredentialSteps),
+    /// Kubernetes objects, and a token.
+    Kubernetes(KubernetesCreation),
 }
 
 impl CreateCredential {
     /// Returns whether the external system generates the secret, which is then unknown until the
     /// credential exists.
     pub fn generates_secret_externally(&self) -> bool {
-        matches!(self, Self::Aws(_))
+        match self {
+            Self::Database(_) => false,
+            Self::Aws(_) | Self::Kubernetes(_) => true,
+        }
     }
 
     /// Returns the name of the user that the call creates.
@@ -118,6 +124,7 @@ impl CreateCredential {
                 let (_, username) = parameters.find(|(name, _)| name == "UserName")?;
                 Some(username)
             }
+            Self::Kubernetes(creation) => Some(&creation.objects.name),
         }
     }
 }

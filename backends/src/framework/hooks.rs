@@ -15,6 +15,7 @@ use super::{
     database::{DatabaseServer, DatabaseUserRevocation},
     external_call::ExternalCalls,
     follow_up::{Rotation, RotationOutcome, RotationTarget},
+    kubernetes::KubernetesRevocation,
     request::{Request, Scope},
 };
 
@@ -87,6 +88,8 @@ pub enum CredentialRevocation {
     Database(DatabaseServer, DatabaseUserRevocation),
     /// An IAM user.
     Aws(AwsUserRevocation),
+    /// Kubernetes objects.
+    Kubernetes(KubernetesRevocation),
     /// A credential that the backend revokes in its own records, such as a certificate. The hook's
     /// writes commit together with the credential's removal from the revocation queue. Several
     /// calls may share that transaction, and they do not see each other's writes.

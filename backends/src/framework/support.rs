@@ -33,6 +33,7 @@ pub enum Migration {
 pub enum Adapter {
     AwsEngine,
     Database,
+    KubernetesEngine,
     Kv,
     Pki,
     Ssh,

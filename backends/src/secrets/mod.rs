@@ -3,6 +3,7 @@
 pub mod aws;
 pub mod cubbyhole;
 pub mod database;
+pub mod kubernetes;
 pub mod kv;
 pub mod pki;
 mod settings;

@@ -68,6 +68,17 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
     ),
     ("identity", "oidc/key/a", r#"{"algorithm":"ES256"}"#),
     ("identity", "oidc/role/a", r#"{"key":"a"}"#),
+    (
+        "kubernetes",
+        "config",
+        r#"{"kubernetes_host":"https://127.0.0.1","service_account_jwt":"a"}"#,
+    ),
+    (
+        "kubernetes",
+        "roles/a",
+        r#"{"allowed_kubernetes_namespaces":"a","service_account_name":"a"}"#,
+    ),
+    ("kubernetes", "creds/a", "{}"),
     ("pki", "root/generate/internal", PKI_ROOT),
     ("pki", "issuer/default", r#"{"issuer_name":"a"}"#),
     ("ssh", "config/ca", r#"{"key_type":"ed25519"}"#),

@@ -8,7 +8,8 @@ use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
 use super::{
-    api_queries, credentials::commit, google_identity, https, registry::Drivers, service_account,
+    api_queries, credentials::commit, google_identity, https, kubernetes_api, registry::Drivers,
+    service_account,
 };
 use crate::{error::Error, state::State};
 
@@ -61,6 +62,9 @@ pub async fn execute(
         }
         ExternalCall::ServiceAccount(node) => {
             ExternalResult::ServiceAccount(service_account::read_for_mount(*node).await)
+        }
+        ExternalCall::KubernetesAddress(node) => {
+            ExternalResult::KubernetesAddress(kubernetes_api::api_url_for_mount(*node))
         }
         ExternalCall::Database(call) => {
             ExternalResult::Database(drivers.call_database(call, deadline).await)

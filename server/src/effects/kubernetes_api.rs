@@ -3,7 +3,7 @@
 use std::{env, time::Duration};
 
 use serde_json::Value;
-use tenure_backends::external_call::HttpsRequest;
+use tenure_backends::{NodeAccess, external_call::HttpsRequest};
 use tenure_outbound::https::StatusAndBody;
 use zeroize::Zeroizing;
 
@@ -39,6 +39,14 @@ pub async fn send(path: &str, patch: Option<&Value>) -> Result<StatusAndBody, St
     request(&outgoing, policy, delivery, REQUEST_TIMEOUT)
         .await
         .map_err(|error| error.problem)
+}
+
+/// Returns the URL of the Kubernetes API, for a backend instead of the node itself.
+///
+/// # Errors
+/// The node is not in a pod.
+pub fn api_url_for_mount(_: NodeAccess) -> Result<String, String> {
+    api_url()
 }
 
 /// Returns the URL of the Kubernetes API, from the variables that every container has.

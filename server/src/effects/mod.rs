@@ -12,6 +12,7 @@ pub mod driver;
 pub mod fuzz;
 mod google_identity;
 pub mod https;
+mod kubernetes;
 pub mod kubernetes_api;
 mod ldap;
 #[cfg(test)]

@@ -19,9 +19,12 @@ use super::{
     cloud_driver::CloudDriver,
     documents::DocumentCache,
     driver::{Creation, CreationResult, DatabaseDriver, IsInTime, UserMarker},
+    kubernetes::KubernetesDriver,
     ldap::LdapDriver,
 };
-use crate::limits::{AWS_ISSUE_BEGIN_MS_MAX, DATABASE_ISSUE_BEGIN_MS_MAX};
+use crate::limits::{
+    AWS_ISSUE_BEGIN_MS_MAX, DATABASE_ISSUE_BEGIN_MS_MAX, KUBERNETES_ISSUE_BEGIN_MS_MAX,
+};
 
 /// This node's drivers.
 pub struct Drivers {
@@ -107,6 +110,7 @@ impl Drivers {
     pub fn create_begin_ms_max(spec: &CreateCredential) -> u64 {
         match spec {
             CreateCredential::Aws(_) => AWS_ISSUE_BEGIN_MS_MAX,
+            CreateCredential::Kubernetes(_) => KUBERNETES_ISSUE_BEGIN_MS_MAX,
             CreateCredential::Database(_) => DATABASE_ISSUE_BEGIN_MS_MAX,
         }
     }
@@ -124,6 +128,11 @@ impl Drivers {
             CreateCredential::Aws(spec) => {
                 return self
                     .aws
+                    .create(spec, marker.cluster, is_in_time, deadline)
+                    .await;
+            }
+            CreateCredential::Kubernetes(spec) => {
+                return KubernetesDriver
                     .create(spec, marker.cluster, is_in_time, deadline)
                     .await;
             }
@@ -164,6 +173,7 @@ impl Drivers {
         let mut servers = Vec::new();
         let mut users = Vec::new();
         let mut aws_users = Vec::new();
+        let mut kubernetes = Vec::new();
         for credential in credentials {
             match credential {
                 CredentialRevocation::Database(server, user) => {
@@ -171,6 +181,7 @@ impl Drivers {
                     users.push(user.clone());
                 }
                 CredentialRevocation::Aws(user) => aws_users.push(user.clone()),
+                CredentialRevocation::Kubernetes(objects) => kubernetes.push(objects.clone()),
                 CredentialRevocation::Local(_) => {
                     return Err("a local credential has no external system".to_owned());
                 }
@@ -179,7 +190,8 @@ impl Drivers {
 
         match servers.last() {
             Some(server) => self.drop_users(server, &users).await,
-            None => self.aws.revoke(&aws_users).await,
+            None if kubernetes.is_empty() => self.aws.revoke(&aws_users).await,
+            None => KubernetesDriver.revoke(&kubernetes).await,
         }
     }
 

@@ -62,6 +62,8 @@ pub enum ExternalCall {
     Database(Box<DatabaseCall>),
     /// Reads the Kubernetes service account of the node's pod.
     ServiceAccount(NodeAccess),
+    /// Looks up the URL of the Kubernetes API in the environment of this node.
+    KubernetesAddress(NodeAccess),
     /// Looks up the API address of the active node.
     ActiveApiAddress,
     /// An AWS call. Runs only on the active node.
@@ -85,6 +87,7 @@ impl ExternalCall {
             | Self::ComputeParts { .. }
             | Self::SlowPlan
             | Self::ActiveApiAddress
+            | Self::KubernetesAddress(_)
             | Self::ServiceAccount(_) => false,
         }
     }
@@ -151,6 +154,8 @@ pub enum ExternalResult {
     Database(DatabaseOutcome),
     /// The service account, if the node runs in a pod that has one.
     ServiceAccount(Option<ServiceAccount>),
+    /// The URL of the Kubernetes API, or why the environment has none.
+    KubernetesAddress(Result<String, String>),
     /// The active node's API address, if an active node is known.
     ActiveApiAddress(Option<String>),
     /// The result of an AWS call.

@@ -1,10 +1,11 @@
 //! Builds requests to the Kubernetes API.
 
 use serde_json::Value;
-use tenure_core::request_error::RequestError;
+use tenure_core::{request_error::RequestError, types::Secret};
 use zeroize::Zeroizing;
 
 use crate::{
+    NodeAccess,
     external_call::{HttpsRequest, ServiceAccount},
     fields::Field,
     setting::trimmed,
@@ -60,6 +61,73 @@ impl<'a> ApiServer<'a> {
             .push(header("content-type", "application/json".to_owned()));
         request.body = Zeroizing::new(body.to_string().into_bytes());
         request
+    }
+}
+
+/// The settings of a secrets engine's API server, before the node's own are filled in.
+#[derive(Clone)]
+pub struct ApiSettings {
+    /// The base URL. If empty, it is that of the cluster in which the node runs.
+    pub host: String,
+    /// PEM-encoded CA certificates, or empty.
+    pub ca_certificates: String,
+    /// The bearer token, or empty.
+    pub token: Secret<String>,
+    /// Required to use the node's environment and its pod's service account.
+    pub node: Option<NodeAccess>,
+    /// Whether empty settings may come from that service account.
+    pub allows_pod_account: bool,
+}
+
+impl ApiSettings {
+    /// Returns the access with which to read the pod's service account, if it is needed.
+    pub fn pod_access(&self) -> Option<NodeAccess> {
+        let is_complete = !self.ca_certificates.is_empty() && !self.token.expose().is_empty();
+        self.node
+            .filter(|_| self.allows_pod_account && !is_complete)
+    }
+
+    /// Returns the access with which to look up the node's API server, if that is needed.
+    pub fn address_access(&self) -> Option<NodeAccess> {
+        self.node.filter(|_| self.host.is_empty())
+    }
+
+    /// Returns the server, given what the two kinds of access have found.
+    ///
+    /// # Errors
+    /// There is no host or no token. The message says what to configure.
+    pub fn resolve<'a>(
+        &'a self,
+        address: Option<&'a str>,
+        pod: Option<&'a ServiceAccount>,
+    ) -> Result<ApiServer<'a>, &'static str> {
+        let configured = ApiServer {
+            host: address.unwrap_or(&self.host),
+            ca_certificates: &self.ca_certificates,
+            token: self.token.expose(),
+        };
+
+        match configured.with_defaults(pod) {
+            ApiServer { host: "", .. } => {
+                Err("the node does not run in a Kubernetes pod; set kubernetes_host in config")
+            }
+            ApiServer { token: "", .. } => Err(self.missing_token()),
+            server => Ok(server),
+        }
+    }
+
+    pub(crate) fn missing_token(&self) -> &'static str {
+        match (self.node, self.allows_pod_account) {
+            (None, _) => {
+                "only the root namespace can use the node's Kubernetes service account; set service_account_jwt in config"
+            }
+            (_, false) => {
+                "config has no service_account_jwt; set it, or set disable_local_ca_jwt=false to use the token of Tenure's pod"
+            }
+            (_, true) => {
+                "Tenure's pod has no service account token; set service_account_jwt in config"
+            }
+        }
     }
 }
 
