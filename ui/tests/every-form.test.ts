@@ -33,6 +33,7 @@ const SKIPPED = [
   "database config/*: tls_skip_verify",
   "database roles/*: credential_config",
   "database roles/*: credential_type",
+  "kubernetes config: same_cluster",
   "pki config/auto-tidy: tidy_revocation_list",
   "sys/auth/userpass/tune: local",
   "sys/auth/userpass/tune: seal_wrap",

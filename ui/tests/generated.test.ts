@@ -134,6 +134,40 @@ test("forms: an AppRole yields working credentials, which stay masked", {}, asyn
   await t.cluster.write("auth/approle/login", { role_id: roleId, secret_id: secretId });
 });
 
+test("forms: a Kubernetes role is created, and its token stays masked", {}, async (t) => {
+  // The auth method has the same type, and a `config` with other fields.
+  await t.cluster.write("sys/auth/workloads", { type: "kubernetes" });
+  await t.cluster.write("sys/mounts/workloads", { type: "kubernetes" });
+  const page = await t.admin("engines/workloads/?tab=configuration&edit=configuration");
+  await field(page, "Service account JWT").waitFor();
+  await gone(field(page, "Token reviewer JWT"));
+
+  await page.goto(`${t.cluster.nodes[0].url}/ui/engines/workloads/`);
+  await control(page, "New role").click();
+  await fill(page, { Name: "deploy", "Allowed Kubernetes namespaces 1": "shop", "Service account name": "deployer" });
+  await submit(page, "Create role");
+  await tab(page, "Generate credentials");
+  await fill(page, { "Kubernetes namespace": "shop", TTL: "15m" });
+  assert.equal(await commandIn(page), "tenure write workloads/creds/deploy kubernetes_namespace=shop ttl=15m");
+
+  // The test has no Kubernetes cluster, so it supplies the response.
+  const data = {
+    service_account_name: "deployer",
+    service_account_namespace: "checkout",
+    service_account_token: "issued-token",
+  };
+  await page.route("**/v1/workloads/creds/deploy", (route) => route.fulfill({ json: { data } }));
+  const request = page.waitForRequest("**/v1/workloads/creds/deploy");
+  await submit(page, "Generate credentials");
+  assert.deepEqual((await request).postDataJSON(), { kubernetes_namespace: "shop", ttl: "15m" });
+
+  const result = page.getByRole("region", { name: "Result" });
+  await see(result, "deployer");
+  await see(result, "checkout");
+  assert.doesNotMatch(await everythingIn(page), /issued-token/);
+  assert.equal(await copy(page, "service_account_token"), "issued-token");
+});
+
 test("forms: a CA issues and revokes a certificate, and editing a role resets nothing", {}, async (t) => {
   await t.cluster.write("sys/mounts/pki", { type: "pki" });
   await t.cluster.write("pki/roles/web", {
@@ -401,7 +435,11 @@ test("forms: editing one field keeps the others, also where a write replaces the
 
 test("forms: every tab of every backend opens", {}, async (t) => {
   const mounts = [
-    ...["kv-v2", "database", "aws", "pki", "ssh", "transit", "totp"].map((type) => ["mounts", "engines", type]),
+    ...["kv-v2", "database", "aws", "kubernetes", "pki", "ssh", "transit", "totp"].map((type) => [
+      "mounts",
+      "engines",
+      type,
+    ]),
     ...["approle", "aws", "cert", "github", "jwt", "kubernetes", "ldap", "oidc"].map((type) => ["auth", "auth", type]),
   ];
   for (const [table, , type] of mounts) await t.cluster.write(`sys/${table}/tour-${type}`, { type });

@@ -66,6 +66,14 @@ export async function prepareFixtures(cluster: Cluster): Promise<Record<string, 
     },
     "aws config/root": { seed: aws, samples: { region: "eu-west-1" } },
     "aws config/lease": { seed: { lease: "1h", lease_max: "9h" }, samples: { lease: "2h" } },
+    "kubernetes roles/*": {
+      seed: { service_account_name: "app", allowed_kubernetes_namespaces: ["shop"] },
+      samples: { allowed_kubernetes_namespace_selector: "matchLabels:\n  team: a", name_template: "a-{{random 20}}" },
+    },
+    "kubernetes config": {
+      seed: { kubernetes_host: secureUrl, service_account_jwt: "example" },
+      samples: { kubernetes_ca_cert: first.certificate },
+    },
     "auth/userpass users/*": { seed: { password: "pw" } },
     ...Object.fromEntries(
       ["jwt", "oidc"].flatMap((type) =>

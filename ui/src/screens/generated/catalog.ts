@@ -248,6 +248,17 @@ export const CATALOG: Record<string, Section[]> = {
       tasks: [{ title: "Rotate root credentials", path: "config/rotate-root", danger: true }],
     },
   ],
+  kubernetes: [
+    roles(
+      "roles",
+      "allowed_kubernetes_namespaces service_account_name kubernetes_role_name kubernetes_role_type generated_role_rules token_default_ttl token_max_ttl",
+      {
+        columns: "allowed_kubernetes_namespaces token_default_ttl",
+        itemTasks: [{ ...credentials, method: "POST", fields: "kubernetes_namespace ttl" }],
+      },
+    ),
+    configuration("config", "kubernetes_host kubernetes_ca_cert service_account_jwt disable_local_ca_jwt"),
+  ],
   "auth/userpass": [
     authRoles("users", "password", {
       title: "Users",

@@ -28,6 +28,7 @@ export function label(name: string): string {
   const words = name
     .replace(/^.*\./, "")
     .replaceAll("_", " ")
+    .replace("kubernetes", "Kubernetes")
     .replace(ACRONYMS, (_, acronym: string, ending: string) => acronym.toUpperCase() + ending);
   return words.charAt(0).toUpperCase() + words.slice(1);
 }

@@ -206,7 +206,7 @@ const MARKED = byName({
   disable_iss_validation: turnedOn("Tokens from any issuer will be accepted."),
   issuer: emptied("Tokens from the default issuer will be accepted."),
   pem_keys: emptied("Tokens will no longer need a signature from these keys."),
-  bound_service_account_namespace_selector: ({ after }) =>
+  "bound_service_account_namespace_selector allowed_kubernetes_namespace_selector": ({ after }) =>
     !isBlank(after) && "Every namespace with matching labels will be allowed, in addition to the named ones.",
   "userdn upndomain": emptied("Logins will no longer be limited to this part of the directory."),
   userfilter: () => "Users whom the previous filter excluded may be able to log in.",
@@ -240,7 +240,9 @@ const MARKED = byName({
   permissions_boundary_arn: emptied("New IAM users will have no permissions boundary."),
   policy_arns: anyOf(sessionPolicy, removed("Any denials in these policies will no longer apply")),
   policy_document: anyOf(sessionPolicy, unknownEffect),
-  "role_arns allowed_roles": wildcardAdded,
+  "role_arns allowed_roles allowed_kubernetes_namespaces": wildcardAdded,
+  disable_local_ca_jwt: turnedOff("The engine can send the token of Tenure's pod to the Kubernetes host."),
+  token_default_audiences: emptied("By default, new tokens will be valid for the Kubernetes API server."),
   disable_upsert: turnedOff("Callers who can encrypt may also create keys."),
   "exportable allow_plaintext_backup": turnedOn("The key material can leave the server. This cannot be undone."),
   deletion_allowed: turnedOn("The key can be deleted, which makes its ciphertexts unreadable."),
@@ -293,6 +295,7 @@ const UNCONDITIONAL = byName({
   starttls: turnedOff("Passwords will be sent unencrypted to ldap:// URLs."),
   ocsp_fail_open: turnedOn("Revoked certificates can log in while their OCSP responders are unreachable."),
   disable_binding: turnedOn("Tokens can be renewed without their certificate."),
+  unrevocable: turnedOn("New tokens will work until they expire, even if their leases are revoked."),
   allow_bare_domains: turnedOn("Certificates can be issued for the allowed domains themselves."),
   allow_subdomains: turnedOn("Certificates can be issued for any subdomain of the allowed domains."),
   allow_empty_principals: turnedOn("A certificate without principals may be valid for any user or host."),

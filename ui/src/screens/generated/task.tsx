@@ -21,7 +21,15 @@ import type { Operation } from "./openapi";
 import type { TabContext } from "./tab-context";
 
 /** The fields of a result that the user most likely came for. */
-const LEADING_FIELDS = ["token", "client_token", "username", "password", "certificate", "private_key"];
+const LEADING_FIELDS = [
+  "token",
+  "client_token",
+  "service_account_token",
+  "username",
+  "password",
+  "certificate",
+  "private_key",
+];
 
 /** Returns the parameters of a catalog path. */
 export function parametersOf(path: string, item?: string): Parameter[] {
