@@ -58,6 +58,7 @@ NOT_IMPORTED = {
     "vault_identity_group": {"external_policies", "external_member_entity_ids", "external_member_group_ids"},
     "vault_jwt_auth_backend": {"oidc_client_secret", "description", "disable_remount"},
     "vault_kubernetes_auth_backend_config": {"token_reviewer_jwt"},
+    "vault_kubernetes_secret_backend": {"service_account_jwt"},
     "vault_kv_secret_v2": {"data_json", "delete_all_versions", "disable_read"},
     "vault_ldap_auth_backend": {"bindpass", "disable_remount"},
     "vault_ssh_secret_backend_ca": {"generate_signing_key", "key_type"},

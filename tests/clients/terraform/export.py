@@ -26,7 +26,7 @@ MOUNTED = {
     "database": ["config/", "roles/", "static-roles/"],
     "github": ["config", "map/teams/", "map/users/"],
     "jwt": ["config", "role/"],
-    "kubernetes": ["config", "role/"],
+    "kubernetes": ["config", "role/", "roles/"],
     "kv": ["config"],
     "ldap": ["config", "groups/", "users/"],
     "oidc": ["config", "role/"],
