@@ -641,6 +641,48 @@ def write_tenant(r: Recorder, namespace: str) -> None:
     r.store(f"{namespace}/identity/oidc/key/services", {"algorithm": "ES256"} | lasting)
 
 
+def write_version_9(r: Recorder) -> None:
+    """Writes the records that need cluster version 9."""
+    if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 9:
+        return
+
+    # No token is issued, because a server that opened its lease would call Kubernetes.
+    r.write("sys/mounts/kubernetes", {"type": "kubernetes"})
+    config = {
+        "kubernetes_host": "https://127.0.0.1:1",
+        "kubernetes_ca_cert": r.node.call("GET", "revoking/cert/ca")["data"]["certificate"],
+        "service_account_jwt": "unused",
+        "disable_local_ca_jwt": True,
+    }
+    r.store("kubernetes/config", config)
+
+    roles = {
+        "account": {
+            "service_account_name": "deployer",
+            "allowed_kubernetes_namespaces": ["shop", "billing"],
+            "token_default_audiences": ["web"],
+            "token_default_ttl": "15m",
+            "token_max_ttl": "1h",
+            "unrevocable": True,
+        },
+        "existing": {
+            "kubernetes_role_name": "view",
+            "kubernetes_role_type": "ClusterRole",
+            "allowed_kubernetes_namespaces": ["*"],
+            "name_template": "ci-{{random 20 | lowercase}}",
+        },
+        "generated": {
+            "generated_role_rules": '{"rules": [{"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]}]}',
+            "allowed_kubernetes_namespace_selector": '{"matchLabels": {"team": "a"}}',
+            "extra_labels": {"team": "a"},
+            "extra_annotations": {"example.com/owner": "Team A"},
+        },
+    }
+    for name, role in roles.items():
+        r.store(f"kubernetes/roles/{name}", role)
+    r.read("kubernetes/roles", method="LIST")
+
+
 def write_waiting_deletion(r: Recorder) -> None:
     """Deletes a namespace while expiration is held, so that the deletion cannot finish."""
     r.write("sys/namespaces/closing")
