@@ -366,8 +366,13 @@ server:
   # Allow token reviews, which the Kubernetes auth method needs.
   authDelegator:
     enabled: true
-    # Also allow reading namespaces, which a role with a namespace selector needs.
+    # Also allow reading namespaces. A role with a namespace selector needs that, in the Kubernetes
+    # auth method and in the Kubernetes secrets engine.
     readNamespaces: false
+  kubernetesSecrets:
+    # Existing namespaces in which the Kubernetes secrets engine may issue tokens. The server's
+    # account can gain any permission in these namespaces.
+    namespaces: []
 
   networkPolicy:
     enabled: true

@@ -19,7 +19,8 @@ subjects:
 {{- if .Values.server.authDelegator.readNamespaces }}
 {{- $reader := include "tenure.clusterWideName" (list . (print $name "-namespace-reader")) }}
 ---
-# Lets the Kubernetes auth method read the labels that a role's namespace selector matches.
+# Lets the Kubernetes auth method and secrets engine read the labels that a role's namespace selector
+# matches.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
