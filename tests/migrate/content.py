@@ -207,7 +207,7 @@ def write_roles(server: DevServer, source: str) -> list[str]:
     server.call("POST", "identity/group-alias", {"name": "Admins", "mount_accessor": accessor, "canonical_id": group})
     server.call("POST", "totp/keys/alice", {"generate": True, "issuer": "Shop", "account_name": "alice"})
     if source != "tenure":
-        server.call("POST", "sys/mounts/kubernetes", {"type": "kubernetes"})
+        server.call("POST", "sys/mounts/rabbitmq", {"type": "rabbitmq"})
     return [*objects, "auth/approle/role/shop", "auth/people/users/alice", "auth/token/roles/ci"]
 
 

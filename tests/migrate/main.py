@@ -71,7 +71,7 @@ def check_findings(report: Report, kind: str) -> None:
         "totp/keys/alice", "transit/keys/sealed-in", "transit/keys/disabled",
     }
     if kind != "tenure":
-        not_copied |= {"kubernetes/", "database/static-roles/fixed"}
+        not_copied |= {"rabbitmq/", "database/static-roles/fixed"}
     same(not_copied - report.paths("not_copied"), set(), "unreported")
     assert report.paths("not_copied", "private key"), "the CA is not reported"
     same(report.paths("differs", "associated_data"), {"transit/keys/convergent"})
