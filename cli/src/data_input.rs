@@ -369,7 +369,7 @@ mod tests {
             "at=\\@x".to_owned(),
             "empty=".to_owned(),
         ];
-        let json = object(&fields(&arguments).await.unwrap()).unwrap();
+        let json = object(&fields(&arguments).await.unwrap());
         assert_eq!(
             json,
             r#"{"at":"@x","empty":"","f":"from file\n","k":["old","v=w"],"n":12345678901234567890123}"#
@@ -419,7 +419,7 @@ mod tests {
         let path = dir.path().join("saved");
         std::fs::write(&path, "\u{feff}{\"a\":1}\r\n").unwrap();
         let arguments = ["@", "file=@"].map(|prefix| format!("{prefix}{}", path.display()));
-        let json = object(&fields(&arguments).await.unwrap()).unwrap();
+        let json = object(&fields(&arguments).await.unwrap());
         assert_eq!(json, "{\"a\":1,\"file\":\"\u{feff}{\\\"a\\\":1}\\r\\n\"}");
         std::fs::write(&path, b"\xff\xfe{\0}\0").unwrap();
         let failure = fields(&arguments).await.unwrap_err();

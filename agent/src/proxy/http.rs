@@ -230,6 +230,10 @@ mod tests {
                 r#"{"auth":{"accessor":"canary","client_token":"canary","renewable":true}}"#,
                 r#"{"auth":{"accessor":"","client_token":"","renewable":true}}"#,
             ),
+            (
+                r#"{"data":{"id":"canary","meta":{"$serde_json::private::RawValue":"x"}}}"#,
+                r#"{"data":{"meta":{"$serde_json::private::RawValue":"x"}}}"#,
+            ),
         ] {
             let mut response = relayed(body);
             redact_token(&mut response);

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 use serde::{Deserialize, Serialize, Serializer, de::IgnoredAny};
-use serde_json::value::RawValue;
 use tenure_backends::{ALL, Backend};
 use tenure_core::types::{TokenId, UnixMillis, namespace};
 
@@ -137,7 +136,10 @@ pub(crate) struct RequestPart {
     pub client_token: String,
     pub remote_address: String,
     pub namespace: NamespacePart,
-    data: Option<Box<RawValue>>,
+    data: Option<IgnoredAny>,
+    /// The JSON text of `data`, which can be nested to any depth.
+    #[serde(skip)]
+    parameters: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -162,11 +164,24 @@ impl Record {
         let line = str::from_utf8(line).ok()?;
 
         // A prefix can contain braces, and a log shipper can reorder the fields.
-        let parse_from = |start| serde_json::from_str(line.get(line.find(start)?..)?).ok();
-        let record: Self = parse_from("{").or_else(|| parse_from("{\"time\":"))?;
+        let record =
+            Self::parse_from(line, "{").or_else(|| Self::parse_from(line, "{\"time\":"))?;
 
         // Without its path, another namespace would pass for the root.
         (record.request.namespace.has_path() && record.auth.namespace.has_path()).then_some(record)
+    }
+
+    fn parse_from(line: &str, start: &str) -> Option<Self> {
+        let text = line.get(line.find(start)?..)?;
+        let mut record: Self = serde_json::from_str(text).ok()?;
+
+        let request = &mut record.request;
+        request.parameters = request
+            .data
+            .and_then(|_| tenure_json::field(text, "request"))
+            .and_then(|request| tenure_json::field(request, "data"))
+            .map(str::to_owned);
+        Some(record)
     }
 
     /// Returns whether a login's credentials were accepted, and it waits for a one-time code. Older
@@ -191,9 +206,8 @@ impl RequestPart {
 
     /// Returns the JSON text of a parameter, without quotes.
     pub fn parameter(&self, name: &str) -> Option<&str> {
-        let data = self.data.as_ref()?.get();
-        let fields: BTreeMap<String, &RawValue> = serde_json::from_str(data).ok()?;
-        Some(fields.get(name).copied()?.get().trim_matches('"'))
+        let value = tenure_json::object(self.parameters.as_ref()?)?.remove(name)?;
+        Some(value.trim_matches('"'))
     }
 
     /// Returns the backends that have the mount's type.

@@ -107,7 +107,7 @@ impl Export {
                 ExactJson::Text(text) => export.add(key, text),
                 other => {
                     export.converted.push(key.clone());
-                    export.add(key, &serde_json::to_string(other)?);
+                    export.add(key, &tenure_json::to_string(other)?);
                 }
             }
         }

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde::{Serialize, Serializer, de::Error as _};
-use serde_json::{Error, Value, value::RawValue};
+use serde_json::{Error, Value};
+use tenure_json::Verbatim;
 
 /// The deepest nesting that is parsed. It bounds every recursion over a value, and exceeds the
 /// limits of the server and of [`Value`].
@@ -15,7 +16,7 @@ pub(crate) enum ExactJson {
     Null,
     Bool(bool),
     /// The number's original text.
-    Number(Box<RawValue>),
+    Number(Verbatim),
     Text(String),
     List(Vec<ExactJson>),
     Object(Fields),
@@ -54,7 +55,7 @@ impl ExactJson {
             Some(b'"') => Self::Text(serde_json::from_str(text)?),
             Some(b't' | b'f') => Self::Bool(serde_json::from_str(text)?),
             Some(b'n') => Self::Null,
-            _ => Self::Number(RawValue::from_string(text.to_owned())?),
+            _ => Self::Number(Verbatim::new(text.to_owned()).ok_or_else(malformed)?),
         })
     }
 
@@ -157,7 +158,7 @@ impl From<&Value> for ExactJson {
 }
 
 impl Serialize for ExactJson {
-    /// Serializes to JSON only. For YAML, use [`ExactJson::for_yaml`].
+    /// Serializes for [`tenure_json::to_string`] only. For YAML, use [`ExactJson::for_yaml`].
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Null => serializer.serialize_unit(),
@@ -215,7 +216,7 @@ mod tests {
             assert!(ExactJson::parse(&too_deep).is_err());
 
             let value = ExactJson::parse(&deepest).unwrap();
-            assert_eq!(serde_json::to_string(&value).unwrap(), deepest);
+            assert_eq!(tenure_json::to_string(&value).unwrap(), deepest);
             assert!(value.plain().contains('1'));
             assert!(serde_saphyr::to_string(&value.for_yaml()).is_ok());
         }
@@ -224,14 +225,13 @@ mod tests {
     #[test]
     fn numbers_keep_their_digits_and_fields_their_order() {
         let value = ExactJson::parse(TEXT).unwrap();
-        assert_eq!(serde_json::to_string(&value).unwrap(), TEXT);
+        assert_eq!(tenure_json::to_string(&value).unwrap(), TEXT);
         let expected = "map[z:1.50 a:123456789012345678901234567890 l:[1e2 map[k:-0.0]] t:x n:<nil> b:true f:2.5]";
         assert_eq!(value.plain(), expected);
         let yaml = serde_saphyr::to_string(&value.for_yaml()).unwrap();
         for line in ["123456789012345678901234567890", "1.50", "f: 2.5", "t: x"] {
             assert!(yaml.contains(line), "{line}: {yaml}");
         }
-        assert!(!yaml.contains("RawValue"), "{yaml}");
         assert!(ExactJson::parse("{").is_err() && Fields::parse("[]").is_err());
     }
 }

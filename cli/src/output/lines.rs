@@ -36,7 +36,7 @@ pub(crate) fn show_line(
 ) -> Result<(), Failure> {
     match format {
         Format::Table | Format::Env => console.line(line),
-        Format::Json => console.line(&serde_json::to_string(fields).map_err(json_error)?),
+        Format::Json => console.line(&tenure_json::to_string(fields).map_err(json_error)?),
         Format::Yaml => console.print(&format!("---\n{}", yaml(fields)?)),
     }
 }

@@ -195,7 +195,7 @@ impl OutputArgs {
 
             let mut text = Zeroizing::new(match format {
                 Format::Table | Format::Env => value.plain(),
-                Format::Json => serde_json::to_string(&value).map_err(json_error)?,
+                Format::Json => tenure_json::to_string(&value).map_err(json_error)?,
                 Format::Yaml => yaml(&value)?.trim_end().to_owned(),
             });
             if terminal {
@@ -208,7 +208,7 @@ impl OutputArgs {
             Format::Table | Format::Env => report.table.clone(),
             Format::Json => {
                 let mut text =
-                    serde_json::to_string_pretty(&report.document).map_err(json_error)?;
+                    tenure_json::to_string_pretty(&report.document).map_err(json_error)?;
                 text.push('\n');
                 text
             }
@@ -247,7 +247,7 @@ pub(crate) trait FieldLookup {
 
 /// Returns a top-level field of a response that has data, unless it is an empty string.
 fn envelope_field(document: &impl Serialize, name: &str) -> Option<ExactJson> {
-    let text = Zeroizing::new(serde_json::to_string(document).ok()?);
+    let text = Zeroizing::new(tenure_json::to_string(document).ok()?);
     let envelope = Fields::parse(&text).ok()?;
 
     match (envelope.get("data")?, envelope.get(name)?) {
@@ -304,7 +304,7 @@ impl<D: Serialize> Report<D> {
 }
 
 fn yaml<D: Serialize>(document: &D) -> Result<String, Failure> {
-    let text = serde_json::to_string(document).map_err(json_error)?;
+    let text = tenure_json::to_string(document).map_err(json_error)?;
     let document = ExactJson::parse(&text).map_err(json_error)?;
     serde_saphyr::to_string(&document.for_yaml())
         .map_err(|error| Failure::local(format!("Error writing YAML: {error}")))

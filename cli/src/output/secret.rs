@@ -270,7 +270,7 @@ mod tests {
         let report = kv_report("kv/data/a", true, data, None, Vec::new(), None).unwrap();
         for text in ["1.50", "12345678901234567890123"] {
             assert!(report.table.contains(text), "{}", report.table);
-            let document = serde_json::to_string(&report.document).unwrap();
+            let document = tenure_json::to_string(&report.document).unwrap();
             assert!(document.contains(text), "{document}");
         }
         let id = report.fields.find("id").map(|id| id.plain());

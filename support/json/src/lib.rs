@@ -1,15 +1,20 @@
 //! Splits and joins one level of JSON as text, so that users' data passes through unchanged.
 //!
-//! `serde_json::Value` rounds numbers. Both it and `RawValue` give a meaning to an object whose
-//! first key is that crate's private marker, which a secret can contain. These functions do
-//! neither, and use no recursion at any depth.
+//! `serde_json::Value` rounds numbers. These functions do not, and use no recursion at any depth.
+//!
+//! They replace serde_json's `RawValue`. Its feature must stay off, because it gives a meaning to
+//! an object whose first key is that crate's private marker, which a user's data can contain.
 
 #![forbid(unsafe_code)]
+
+mod verbatim;
 
 use std::collections::BTreeMap;
 
 use serde::de::IgnoredAny;
 use serde_json::{Deserializer, Value};
+
+pub use self::verbatim::{Verbatim, to_string, to_string_pretty};
 
 const WHITESPACE: [char; 4] = [' ', '\t', '\n', '\r'];
 
@@ -111,6 +116,18 @@ mod tests {
                 field(&join_object([("\"", text), ("b", "1")]), "\""),
                 Some(text)
             );
+        }
+    }
+
+    /// Any crate in the build could enable the features that give these keys a meaning.
+    #[test]
+    fn serde_json_has_no_private_keys() {
+        for key in ["RawValue", "Number"] {
+            let text = format!(r#"{{"$serde_json::private::{key}":"1"}}"#);
+
+            let value: Value = serde_json::from_str(&text).unwrap();
+
+            assert_eq!(value.to_string(), text);
         }
     }
 

@@ -216,7 +216,7 @@ impl<'a> Line<'a> {
 
     /// Returns the line in table format.
     fn text(&self) -> Result<String, Failure> {
-        let data = self.data.as_ref().map(serde_json::to_string).transpose();
+        let data = self.data.as_ref().map(tenure_json::to_string).transpose();
         let parts = [
             self.time.clone(),
             Some(self.event.to_owned()),

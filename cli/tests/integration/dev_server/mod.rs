@@ -7,6 +7,7 @@ mod dry_run;
 mod exposure;
 mod files;
 mod input;
+mod marker_key;
 mod mfa;
 mod migrate;
 mod migrate_only;

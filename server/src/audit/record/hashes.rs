@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use serde_json::value::RawValue;
 use tenure_backends::{AuditVisibility, AuditedFields, Content};
 use tenure_core::{barrier::AuditKey, types::TokenId};
+use tenure_json::Verbatim;
 
 use crate::audit::hashed::hash_json;
 
@@ -38,7 +38,7 @@ impl DeviceHasher {
         (text, is_response): (&str, bool),
         fields: Option<AuditedFields>,
         non_hmac_keys: &[String],
-    ) -> Option<Box<RawValue>> {
+    ) -> Option<Verbatim> {
         let visibility = |name: &str| match fields
             .map_or(AuditVisibility::AllHashed, |fields| fields.visibility(name))
         {
@@ -50,7 +50,6 @@ impl DeviceHasher {
             declared => declared,
         };
 
-        // The output has none of serde_json's private keys, which `RawValue` would reject.
-        RawValue::from_string(hash_json(text, (&self.key, is_response), visibility)?).ok()
+        Verbatim::new(hash_json(text, (&self.key, is_response), visibility)?)
     }
 }

@@ -141,7 +141,7 @@ pub fn format_records(
 
 fn serialized(part: &impl Serialize) -> String {
     // This cannot fail, because all keys are strings.
-    serde_json::to_string(part).unwrap_or_default()
+    tenure_json::to_string(part).unwrap_or_default()
 }
 
 /// Returns the record used to test a device. It is the same as Vault's.

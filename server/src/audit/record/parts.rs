@@ -3,9 +3,9 @@
 use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr};
 
 use serde::Serialize;
-use serde_json::value::RawValue;
 use tenure_backends::MountKind;
 use tenure_core::state::MountRecord;
+use tenure_json::Verbatim;
 use tenure_proto::v1;
 
 use super::{
@@ -52,7 +52,7 @@ pub(super) struct RequestPart<'a> {
     pub(super) namespace: NamespacePart<'a>,
     pub(super) path: Cow<'a, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) data: Option<Box<RawValue>>,
+    pub(super) data: Option<Verbatim>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) remote_address: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -116,7 +116,7 @@ pub(super) struct ResponsePart<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) secret: Option<Lease<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) data: Option<Box<RawValue>>,
+    pub(super) data: Option<Verbatim>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) warnings: Vec<Cow<'a, str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
