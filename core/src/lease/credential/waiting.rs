@@ -169,7 +169,10 @@ pub fn retry_now(
             row.is_some_and(|row| row.value.queued.is_some_and(|(_, at)| at > context.now));
         if is_backing_off
             && let Some(mut row) = view.get::<Credentials>(&key)?
-            && row.value.creation_deadline.is_none()
+            && row
+                .value
+                .creation_deadline
+                .is_none_or(|until| until <= context.now)
         {
             requeue(
                 view,

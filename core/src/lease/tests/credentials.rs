@@ -208,6 +208,22 @@ fn credential_with_creation_in_flight_is_revoked_again() {
 }
 
 #[test]
+fn an_unconfirmed_credential_is_retried_at_once_after_its_creation_deadline() {
+    let (mut cluster, root, mount) = TestCluster::with_database(3);
+    let owner = cluster.child(&root, "app");
+    let id = cluster.issue(&owner, &mount);
+    cluster.revoke(&root, TokenTarget::Id(owner)).unwrap();
+    cluster.wait("10m");
+    cluster.record_all_results(&RevocationResult::Failed("it is down".to_owned()));
+    assert!(cluster.due_credentials().is_empty());
+
+    let target = RevocationTarget::Prefix(cluster.view().name_chain(id.segments()), None);
+    cluster.commit_txn(|context, random| credential::retry_now(context, &target, random));
+
+    assert_eq!(cluster.due_credentials().len(), 1);
+}
+
+#[test]
 fn credential_stays_visible_while_revocation_fails() {
     let (mut cluster, root, mount) = TestCluster::with_database(4);
     let id = cluster.issue_and_confirm(&root, &mount);
