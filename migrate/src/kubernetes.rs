@@ -11,7 +11,7 @@ const HOST: &str = "kubernetes_host";
 const DISABLE_POD_TOKEN: &str = "disable_local_ca_jwt";
 
 /// The source may have had another token, so the copy does not use that of Tenure's pod. Reruns
-/// keep the operator's choice, unless they change the host to which the token would be sent.
+/// keep the token that the operator chose, unless they change the host to which it would be sent.
 pub(crate) fn config(migration: &Migration, record: &mut Record) -> Result<bool> {
     let is_root = migration.target.namespace.is_empty();
     if !is_root && !is_set(&record.fields, HOST) {
@@ -55,6 +55,7 @@ pub(crate) fn config(migration: &Migration, record: &mut Record) -> Result<bool>
 fn update_body(mut changed: Fields) -> Fields {
     if changed.contains_key(HOST) {
         changed.insert(DISABLE_POD_TOKEN.into(), true.into());
+        changed.insert("service_account_jwt".into(), "".into());
     }
 
     changed

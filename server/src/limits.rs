@@ -287,8 +287,9 @@ pub const AWS_CONCURRENT_USER_DELETIONS: usize = 8;
 /// A Kubernetes credential takes up to four creations. The last must start within this time after
 /// the lease was committed.
 pub const KUBERNETES_ISSUE_BEGIN_MS_MAX: u64 = 10_000;
-/// Timeout for deleting the Kubernetes objects of one lease.
-pub const KUBERNETES_DELETE_MS_MAX: u64 = 20_000;
+/// Timeout for deleting the Kubernetes objects of one lease. Each of its three objects can use up
+/// the timeout of a request.
+pub const KUBERNETES_DELETE_MS_MAX: u64 = 60_000;
 /// Number of Kubernetes credentials revoked concurrently per mount.
 pub const KUBERNETES_CONCURRENT_REVOCATIONS: usize = 8;
 /// Number of credentials revoked in one batch per connection.

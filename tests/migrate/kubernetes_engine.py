@@ -112,7 +112,7 @@ def check_new_host(migrate: Migrate, source: DevServer, target: DevServer) -> No
 
     same(migrate.run().total("updated"), 2)
     compare_roles(source, target, list(ROLES))
-    check_config(source, target, disables_pod_token=True, has_token=True)
+    check_config(source, target, disables_pod_token=True, has_token=False)
 
 
 def main(binary: str, kind: str, source_binary: str) -> None:

@@ -63,6 +63,11 @@ fn a_backend_declares_whether_it_works_in_namespaces() {
 fn every_endpoint_responds_in_a_namespace_as_in_the_root() {
     for backend in ALL {
         for endpoint in backend.endpoints {
+            // It reports on the node's environment, which belongs to the root.
+            if (backend.name, endpoint.path) == ("kubernetes", "check") {
+                continue;
+            }
+
             let [in_root, in_tenant] = [TestCluster::new(1), TestCluster::in_tenant(1)].map(|cluster| {
                 let (mut cluster, mount_path) = mount_in(cluster, backend);
                 cluster.write_policy("maker", r#"path "*" {

@@ -187,7 +187,7 @@ pub(super) fn check_environment(request: &mut Request<'_>) -> Result<Reply, Requ
     })?;
 
     match own_address(request, node)? {
-        Ok(_) => Ok(Reply::default()),
+        Ok(_) => Ok(Reply::raw_with_status(204, "text/plain", Vec::new())),
         Err(problem) => Err(RequestError::invalid(problem.to_owned())),
     }
 }

@@ -8,8 +8,6 @@ use crate::{name_template, request::Request};
 /// Produces names of the same form as Vault's.
 const DEFAULT_TEMPLATE: &str = r#"{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (unix_time) (random 24) | truncate 62 | lowercase }}"#;
 const TEMPLATE_FIELD: &str = "name_template";
-/// The number of random characters from which a name counts as unique.
-const UNIQUE_CHARACTERS_MIN: usize = 12;
 
 pub(super) const NAMESPACE_RULE: &str = "1 to 63 lower-case letters, digits and inner dashes";
 pub(super) const OBJECT_NAME_RULE: &str =
@@ -18,7 +16,7 @@ pub(super) const OBJECT_NAME_RULE: &str =
 /// A name for the objects of one lease.
 pub(super) struct GeneratedName {
     pub text: String,
-    /// Whether no other object can have it by chance.
+    /// Whether no other object can have it by chance. That is known only of the default template.
     pub is_unique: bool,
 }
 
@@ -68,35 +66,23 @@ pub(super) fn generate(
     role: &str,
     request: &mut Request<'_>,
 ) -> Result<GeneratedName, RequestError> {
-    let template = if template.is_empty() {
+    let is_unique = template.is_empty();
+    let template = if is_unique {
         DEFAULT_TEMPLATE
     } else {
         template
     };
     let text = render(template, role, request)?;
 
-    // The template is measured for each caller, because `truncate` can cut off its random part.
-    let mut differences = 0;
+    // The template is checked for each caller, because `truncate` can cut off its random part.
     for _ in 0..8 {
-        let other = render(template, role, request)?;
-        let differing = text
-            .bytes()
-            .zip(other.bytes())
-            .filter(|(one, other)| one != other);
-        differences = differences.max(differing.count());
-
-        if differences >= UNIQUE_CHARACTERS_MIN {
-            break;
+        if render(template, role, request)? != text {
+            return Ok(GeneratedName { text, is_unique });
         }
     }
 
-    if differences == 0 {
-        let problem = "must produce a unique name each time; use the random function";
-        return Err(RequestError::argument(TEMPLATE_FIELD, problem));
-    }
-
-    let is_unique = differences >= UNIQUE_CHARACTERS_MIN;
-    Ok(GeneratedName { text, is_unique })
+    let problem = "must produce a unique name each time; use the random function";
+    Err(RequestError::argument(TEMPLATE_FIELD, problem))
 }
 
 fn render(template: &str, role: &str, request: &mut Request<'_>) -> Result<String, RequestError> {

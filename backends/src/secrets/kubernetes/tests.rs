@@ -300,8 +300,8 @@ fn a_lease_can_be_shorter_than_its_token() {
 }
 
 #[test]
-fn a_name_with_little_randomness_is_not_unique() {
-    let template = "v-{{random 3 | lowercase}}";
+fn a_name_from_a_custom_template_does_not_count_as_unique() {
+    let template = "v-{{random 1 | sha256 | truncate 40}}";
     let mut cluster = with_role(json!({"kubernetes_role_name": "a", "name_template": template}));
 
     assert!(!creation(&mut cluster, json!({})).objects.has_unique_name);

@@ -51,7 +51,7 @@ pub(super) async fn create(
     };
     let mut objects = spec.objects.clone();
 
-    let created = creator.create_objects(cluster, &mut objects.uids).await;
+    let created = creator.create_objects(cluster, &mut objects).await;
     // A token that arrives late reaches nobody, so only an object can be left in doubt.
     let is_interrupted = created
         .as_ref()
@@ -91,15 +91,13 @@ struct Creator<'a> {
 }
 
 impl Creator<'_> {
-    /// Creates the objects, and adds the UID of each to `uids`.
+    /// Creates the objects, and records the UID of each.
     async fn create_objects(
         &self,
         cluster: Option<ClusterId>,
-        uids: &mut Vec<String>,
+        objects: &mut IssuedObjects,
     ) -> Result<(), Failure> {
-        let objects = &self.spec.objects;
-
-        for (kind, manifest) in objects.kinds().zip(&self.spec.manifests) {
+        for (kind, manifest) in self.spec.objects.kinds().zip(&self.spec.manifests) {
             let mut manifest = manifest.clone();
             if let Some(cluster) = cluster {
                 manifest["metadata"]["labels"][CLUSTER_LABEL] = hex::encode(cluster).into();
@@ -110,10 +108,17 @@ impl Creator<'_> {
                 .await?;
             let uid = match response.metadata(&objects.name) {
                 Some(metadata) => metadata["uid"].as_str().map(str::to_owned),
-                None if response.status == 409 => self.find_own(kind).await,
+                None if response.status == 409 => {
+                    // If the owner stays unknown, the revocation must not go by the name alone.
+                    let own = self.find_own(kind).await;
+                    objects.has_unique_name &= own.is_ok();
+                    own?
+                }
                 None => None,
             };
-            uids.push(uid.ok_or_else(|| Failure::from_response(kind.name(), &response))?);
+
+            let uid = uid.ok_or_else(|| Failure::from_response(kind.name(), &response))?;
+            objects.uids.push(uid);
         }
 
         Ok(())
@@ -121,16 +126,31 @@ impl Creator<'_> {
 
     /// Returns the UID of an existing object if it belongs to this lease. That happens when a proxy
     /// repeats a creation.
-    async fn find_own(&self, kind: ObjectKind) -> Option<String> {
+    async fn find_own(&self, kind: ObjectKind) -> Result<Option<String>, Failure> {
         let objects = &self.spec.objects;
         if kind == ObjectKind::Secret {
-            return None;
+            return Ok(None);
         }
 
-        let response = self.api.send("GET", &objects.path(kind), None).await.ok()?;
-        let metadata = response.metadata(&objects.name)?;
-        let uid = metadata["uid"].as_str()?;
-        (metadata["labels"][OWNER_LABEL] == objects.owner).then(|| uid.to_owned())
+        let problem = match self.api.send("GET", &objects.path(kind), None).await {
+            Err(error) => error.problem,
+            Ok(response) => match response.metadata(&objects.name) {
+                Some(metadata) if metadata["labels"][OWNER_LABEL] == objects.owner => {
+                    return Ok(metadata["uid"].as_str().map(str::to_owned));
+                }
+                Some(_) => return Ok(None),
+                None if matches!(response.status, 403 | 404) => return Ok(None),
+                None => response.problem(),
+            },
+        };
+
+        let kind = kind.name();
+        Err(Failure {
+            result: CreationResult::Unreachable(format!(
+                "the {kind} already exists, and could not be read: {problem}"
+            )),
+            is_interrupted: true,
+        })
     }
 
     async fn create_token(&self, objects: &IssuedObjects) -> Result<(String, Ttl), Failure> {

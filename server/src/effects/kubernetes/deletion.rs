@@ -12,12 +12,15 @@ enum Failure {
     Object(String),
     /// The cause affects every request.
     Outage(String),
+    /// The request timed out or failed on its way. A webhook of one namespace can cause that too.
+    Unclear(String),
 }
 
 impl Failure {
     fn from_response(response: &ApiResponse) -> Self {
         match response.status {
-            401 | 408 | 429 | 502..=504 => Self::Outage(response.problem()),
+            401 | 429 => Self::Outage(response.problem()),
+            408 | 500.. => Self::Unclear(response.problem()),
             _ => Self::Object(response.problem()),
         }
     }
@@ -38,7 +41,8 @@ pub(super) async fn delete_all(
         match delete(api, objects, kind, uid).await {
             Ok(()) => {}
             Err(Failure::Outage(problem)) => return Err(problem),
-            Err(Failure::Object(problem)) => {
+            Err(Failure::Unclear(problem)) if !is_ready(api).await => return Err(problem),
+            Err(Failure::Object(problem) | Failure::Unclear(problem)) => {
                 let (kind, name) = (kind.name(), &objects.name);
                 first_problem
                     .get_or_insert(format!("failed to delete the {kind} {name}: {problem}"));
@@ -47,6 +51,11 @@ pub(super) async fn delete_all(
     }
 
     Ok(first_problem)
+}
+
+async fn is_ready(api: &dyn Api) -> bool {
+    let response = api.send("GET", "/readyz", None).await;
+    response.is_ok_and(|response| response.status == 200)
 }
 
 async fn delete(
@@ -121,5 +130,11 @@ async fn send(
     body: Option<&Value>,
 ) -> Result<ApiResponse, Failure> {
     let sent = api.send(method, path, body).await;
-    sent.map_err(|error| Failure::Outage(error.problem))
+    sent.map_err(|error| {
+        if error.was_sent {
+            Failure::Unclear(error.problem)
+        } else {
+            Failure::Outage(error.problem)
+        }
+    })
 }

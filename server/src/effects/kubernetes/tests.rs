@@ -14,6 +14,7 @@ use super::{deletion::delete_all, *};
 use crate::effects::driver::CreationResult;
 
 const NAME: &str = "v-app";
+const READY: &str = "/readyz";
 const GENERATED: [ObjectKind; 3] = [
     ObjectKind::ServiceAccount,
     ObjectKind::Role,
@@ -63,6 +64,9 @@ impl FakeApi {
                 json!({"kind": "Status", "message": message, "details": {"name": NAME}}),
             )
         };
+        if path == READY {
+            return (200, Value::Null);
+        }
         if path.ends_with("/token") {
             return (
                 201,
@@ -322,7 +326,8 @@ async fn only_kubernetes_can_confirm_a_deletion() {
             false,
         ),
         (401, "", true),
-        (503, "", true),
+        (429, "", true),
+        (504, "", false),
     ] {
         let api = FakeApi::with_fault("DELETE", binding.clone(), Fault::Respond(status, body));
         let (_, objects) = create(&api, &GENERATED).await;
@@ -336,6 +341,37 @@ async fn only_kubernetes_can_confirm_a_deletion() {
             "the account must be deleted"
         );
     }
+}
+
+#[tokio::test]
+async fn a_lost_deletion_is_an_outage_only_if_the_server_is_not_ready() {
+    for status in [200, 503] {
+        let binding = path(ObjectKind::RoleBinding);
+        let mut api = FakeApi::with_fault("DELETE", binding, Fault::LoseResponse);
+        api.faults
+            .push(("GET", READY.to_owned(), Fault::Respond(status, "")));
+        let (_, objects) = create(&api, &GENERATED).await;
+
+        let result = delete_all(&api, &objects).await;
+
+        assert_eq!(result.is_err(), status == 503);
+        assert_eq!(api.paths().is_empty(), status == 200);
+    }
+}
+
+#[tokio::test]
+async fn a_conflict_with_an_unknown_owner_is_settled_by_the_revocation() {
+    let kind = ObjectKind::ServiceAccount;
+    let mut api = FakeApi::with_fault("POST", kind.collection("shop"), Fault::Repeat);
+    api.faults
+        .push(("GET", path(kind), Fault::Respond(503, "")));
+
+    let (creation, objects) = create(&api, &GENERATED).await;
+    assert_eq!(creation.change, ChangeOutcome::Interrupted);
+
+    api.faults.clear();
+    assert_eq!(delete_all(&api, &objects).await, Ok(None));
+    assert_eq!(api.paths(), [""; 0]);
 }
 
 #[tokio::test]
