@@ -8,10 +8,8 @@ use crate::framework::backend::{Backend, Verb};
 /// Returns whether a request reads or changes the settings with which a closing namespace's
 /// credentials are revoked.
 pub fn runs_in_closing_namespace(context: Context<'_>, path: &str, verb: Verb) -> bool {
-    find_endpoint(context, path, verb).is_some_and(|(backend, pattern)| {
-        let hooks = backend.credentials.as_ref();
-        hooks.is_some_and(|hooks| hooks.repair_paths.contains(&pattern))
-    })
+    find_endpoint(context, path, verb)
+        .is_some_and(|(backend, pattern)| backend.is_repair_path(pattern))
 }
 
 /// Returns the backend and the path pattern that serve a request.

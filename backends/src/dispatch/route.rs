@@ -2,7 +2,7 @@
 //! these two steps; nothing here authorizes a request.
 
 use tenure_core::{
-    mount::{MountError, SharedMount, UseSecrets, mount_for_path, route},
+    mount::{MountError, SharedMount, UseSecrets, mount_for_path, route_even_if_closing},
     policy::{Parameters, RequestParameters},
     random::Random,
     request_error::RequestError,
@@ -359,7 +359,7 @@ impl<'a> ResolvedEndpoint<'a> {
         path: &Path,
         verb: Verb,
     ) -> Result<Self, RequestError> {
-        let route = route(context, path)?;
+        let route = route_even_if_closing(context, path)?;
         let mount_depth = route.mount.path.segments().count();
         let segments: Vec<_> = split_segments(text).skip(mount_depth).collect();
         // The backend type may be unknown to this node if a node with a newer release created the
@@ -367,7 +367,16 @@ impl<'a> ResolvedEndpoint<'a> {
         let backend = Backend::for_mount(&route.mount).ok_or(MountError::NotFound)?;
         backend.check_namespace(context.namespace())?;
 
-        let (endpoint, mut captures) = backend.endpoint(verb, &segments)?;
+        let found = backend.endpoint(verb, &segments);
+        if route.mount.closing
+            && !found
+                .as_ref()
+                .is_ok_and(|(endpoint, _)| backend.is_repair_path(endpoint.path))
+        {
+            return Err(MountError::NotFound.into());
+        }
+
+        let (endpoint, mut captures) = found?;
         backend.normalize(
             &Scope::for_mount(context, &route.mount),
             endpoint,

@@ -203,6 +203,12 @@ impl Backend {
         pattern::best_match(self.issuing_writes.iter().copied(), &segments).is_some()
     }
 
+    /// Returns whether a path pattern stays available while its mount or namespace is deleted.
+    pub(crate) fn is_repair_path(&self, pattern: &str) -> bool {
+        let hooks = self.credentials.as_ref();
+        hooks.is_some_and(|hooks| hooks.repair_paths.contains(&pattern))
+    }
+
     /// Returns the source of its logins' alias names, if it is an auth method.
     pub fn alias_name(&self) -> Option<AliasName> {
         Some(self.logins.as_ref()?.alias_name)

@@ -28,7 +28,7 @@ pub struct CredentialHooks {
     /// Returns how to revoke a credential.
     pub revoke: RevokeHook,
     /// The path patterns of the settings that a revocation can depend on. They stay available while
-    /// a namespace is deleted, so that an operator can repair them.
+    /// the mount or its namespace is deleted, so that an operator can repair them.
     pub repair_paths: &'static [&'static str],
     /// Rotates passwords. `None` if the backend stores none.
     pub rotate: Option<RotationHooks>,

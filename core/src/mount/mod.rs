@@ -31,7 +31,7 @@ pub use info::{MountInfo, list, list_public, lookup_action, lookup_namespace, re
 pub use kind::MountKind;
 pub(crate) use removal::{delete_built_in, delete_some};
 pub use removal::{drained_mounts, finish_unmounts};
-pub use route::{Route, SharedMount, mount_for_id, mount_for_path, route};
+pub use route::{Route, SharedMount, mount_for_id, mount_for_path, route, route_even_if_closing};
 pub(crate) use table::RESERVED;
 
 #[cfg(test)]

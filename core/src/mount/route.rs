@@ -54,10 +54,23 @@ pub struct Route<'p> {
 /// No mount serves the path, its mount is being unmounted, or it belongs to the system or token
 /// services.
 pub fn route<'p>(context: Context<'_>, path: &'p Path) -> Result<Route<'p>, MountError> {
+    match route_even_if_closing(context, path)? {
+        route if route.mount.closing => Err(MountError::NotFound),
+        route => Ok(route),
+    }
+}
+
+/// Like [`route`], but also finds a mount that is being unmounted.
+///
+/// # Errors
+/// No mount serves the path, or it belongs to the system or token services.
+pub fn route_even_if_closing<'p>(
+    context: Context<'_>,
+    path: &'p Path,
+) -> Result<Route<'p>, MountError> {
     match resolve_mount(context, path)? {
         None => Err(MountError::NotFound),
         Some((mount, _)) if is_served_by_system(&mount) => Err(MountError::Reserved),
-        Some((mount, _)) if mount.closing => Err(MountError::NotFound),
         Some((mount, subpath)) => Ok(Route {
             mount,
             subpath: split_segments(subpath)

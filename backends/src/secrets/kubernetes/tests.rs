@@ -3,10 +3,11 @@
 use std::cell::RefCell;
 
 use tenure_core::{
+    mount::{ManageMounts, unmount},
     request_error::RequestError,
     state::Credentials,
-    token::{Plan, authorize_with, identify},
-    types::{ClusterVersion, Ttl},
+    token::{Plan, authorize, authorize_with, identify},
+    types::{ClusterVersion, Path, Ttl},
 };
 
 use super::BACKEND;
@@ -87,6 +88,25 @@ fn rejection(cluster: &mut TestCluster, fields: Value) -> String {
 
     assert_eq!(cluster.rows::<Credentials>().len(), before);
     error.to_string()
+}
+
+#[test]
+fn a_disabled_mount_with_leases_allows_only_repairs() {
+    let mut cluster = with_role(json!({"service_account_name": "a"}));
+    creation(&mut cluster, json!({}));
+    let (root, path) = (cluster.root.clone(), Path::parse("k8s").unwrap());
+
+    let unmounted = cluster.commit(|context, random| {
+        let caller = identify(context, &root)?;
+        let permit = authorize(context, &caller, ManageMounts::Unmount(path.clone()))?;
+        unmount(&permit, &path, random)
+    });
+    unmounted.unwrap();
+
+    let config = json!({"service_account_jwt": "new"});
+    cluster.write("k8s/config", config).unwrap();
+    assert_eq!(reason(cluster.read(ROLE)), "MOUNT_NOT_FOUND");
+    assert_eq!(reason(issue(&mut cluster, json!({}))), "MOUNT_NOT_FOUND");
 }
 
 #[test]
