@@ -17,13 +17,15 @@ use crate::{
 };
 
 /// The fields other than a URL that decide where stored credentials are used, or who can read them.
-const TRANSPORT_FIELDS: [&str; 6] = [
+const TRANSPORT_FIELDS: [&str; 8] = [
     "certificate",
     "insecure_tls",
     "starttls",
     "endpoint",
     "iam_endpoint",
     "sts_endpoint",
+    "kubernetes_host",
+    "kubernetes_ca_cert",
 ];
 
 /// The fields of an MFA method that apply only to later enrollments.
@@ -71,15 +73,17 @@ pub(crate) fn for_changes(
         let resource = &change.address.r#type.resource;
         let is_mount = matches!(address.kind(), Kind::Mount(_));
         let is_resent = change.is_resent || change.secrets().next().is_some();
-        let has_password = change.before.as_ref().is_some_and(|stored| {
-            let mut secrets = resource.secrets.unwrap_or_default().iter();
-            secrets.any(|(_, evidence)| !value::text(&stored.data[evidence]).is_empty())
-        });
+        let evidence = Vec::from_iter(change.before.iter().flat_map(|stored| {
+            let secrets = resource.secrets.unwrap_or_default().iter();
+            secrets.map(|(_, evidence)| &stored.data[evidence])
+        }));
+        let has_password = evidence.iter().any(|one| !value::text(one).is_empty());
+        let has_secret = has_password || evidence.iter().any(|one| **one == true);
         let is_moved = change.changed_fields().any(|field| {
             resource.redacted.contains(&field.name) || (field.name == "url" && has_password)
         });
 
-        let is_exposed = |field: &&Field| has_password && TRANSPORT_FIELDS.contains(&field.name);
+        let is_exposed = |field: &&Field| has_secret && TRANSPORT_FIELDS.contains(&field.name);
         let exposing = change
             .changed_fields()
             .filter(is_exposed)

@@ -162,6 +162,23 @@ fn a_write_that_replaces_the_object_sends_its_secret_again() {
 }
 
 #[test]
+fn a_plan_warns_when_a_kubernetes_token_goes_to_another_host() {
+    let server = DevServer::start();
+    server.write("secrets/jwt", "token");
+    let config = r#"
+        secrets "k8s" { type = "kubernetes" }
+        resource "k8s/config" {
+          kubernetes_host     = "https://127.0.0.1:1"
+          service_account_jwt = { file = "jwt" }
+        }"#;
+    server.apply("", config);
+
+    let plan = server.plan("", &config.replace(":1", ":2"));
+
+    assert_contains(&plan, &["kubernetes_host changes who can receive"]);
+}
+
+#[test]
 fn a_google_key_is_a_reference_next_to_provider_config() {
     let server = DevServer::start();
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256).unwrap();
