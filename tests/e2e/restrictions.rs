@@ -51,6 +51,11 @@ const WRITES: &[(&str, &str)] = &[
         r#"{"mfa_method_ids":METHOD,"auth_method_types":"ldap"}"#,
     ),
     ("identity/oidc/key/NAME", r#"{"algorithm":"ES256"}"#),
+    ("kubernetes/config", r#"{"kubernetes_host":"https://127.0.0.1","service_account_jwt":"a"}"#),
+    (
+        "kubernetes/roles/NAME",
+        r#"{"allowed_kubernetes_namespaces":"a","service_account_name":"a"}"#,
+    ),
     ("pki/issuer/default", "{}"),
     ("pki/roles/NAME", "{}"),
     ("!pki/root/generate/internal", r#"{"common_name":"CA","key_type":"ec"}"#),
@@ -120,7 +125,7 @@ fn mount_of(path: &str) -> String {
 async fn prepare(server: &mut DevServer) -> TestResult<Value> {
     for (group, kinds) in [
         ("auth", "approle aws cert github jwt kubernetes ldap userpass"),
-        ("mounts", "aws database pki ssh totp transit"),
+        ("mounts", "aws database kubernetes pki ssh totp transit"),
     ] {
         for kind in kinds.split(' ') {
             let (path, body) = (format!("sys/{group}/{kind}"), json!({ "type": kind }));
@@ -230,6 +235,8 @@ fn no_restriction_is_lost_in_parsing() {
         let keys = restrictions.iter().map(Restriction::key);
         let mut untested: BTreeSet<_> = keys.filter(|(mount, _)| mount != "sys").collect();
         ensure!(untested.len() > 150, "too few fields: {untested:?}");
+        // Its write needs an API server, so the backends' unit tests cover it.
+        untested.remove(&("kubernetes".to_owned(), "audiences"));
         let mut writer = Writer { server, count: 0 };
         let mut faults = Vec::new();
         for (path, base) in WRITES {

@@ -3,6 +3,7 @@
 pub mod aws;
 pub mod database;
 pub mod events;
+mod kubernetes;
 pub mod kv_watch;
 mod mounts;
 mod pki;

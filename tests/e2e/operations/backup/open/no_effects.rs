@@ -85,7 +85,7 @@ fn take_connections(mock: &TcpListener) -> usize {
 }
 
 async fn mount_every_backend(http: &mut Http) -> TestResult {
-    for kind in ["aws", "database", "kv", "kv-v2", "pki", "ssh", "totp", "transit"] {
+    for kind in ["aws", "database", "kubernetes", "kv", "kv-v2", "pki", "ssh", "totp", "transit"] {
         write(http, &format!("sys/mounts/{kind}"), json!({"type": kind})).await?;
     }
     for kind in
@@ -128,6 +128,11 @@ async fn configure(http: &mut Http, mock: SocketAddr) -> TestResult {
         ("database/roles/app", json!({"db_name": NAME, "creation_statements": [create_user]})),
         ("aws/config/root", aws.clone()),
         ("aws/roles/app", json!({"credential_type": "iam_user", "policy_arns": [policy]})),
+        ("kubernetes/config", json!({"kubernetes_host": url, "service_account_jwt": "unused"})),
+        (
+            "kubernetes/roles/app",
+            json!({"allowed_kubernetes_namespaces": NAME, "service_account_name": NAME, "unrevocable": true}),
+        ),
         ("auth/aws/config/client", aws),
         ("auth/aws/config/client", json!({"endpoint": url})),
         (
@@ -172,6 +177,7 @@ async fn check_rejections(http: &mut Http) -> TestResult {
         ("POST", "auth/ldap/login/app", r#"{"password":"a"}"#),
         ("GET", "database/creds/app", ""),
         ("GET", "aws/creds/app", ""),
+        ("POST", "kubernetes/creds/app", ""),
         ("POST", "sys/seal", ""),
         ("POST", "sys/unseal", r#"{"reset":true}"#),
         ("DELETE", "sys/audit/file", ""),
