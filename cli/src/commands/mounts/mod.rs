@@ -30,7 +30,7 @@ pub(crate) enum MountsCommand {
     List(ListArgs),
     /// Update the TTLs, description and options of a mount
     Tune(Box<tune::TuneArgs>),
-    /// Move a mount and its data to another path. Moving an auth method revokes its tokens
+    /// Move a mount and its data to another path. This revokes the leases or tokens that it issued
     Move(MoveArgs),
 }
 
