@@ -20,6 +20,7 @@ mod list_prefixes;
 mod location;
 mod lookup;
 mod misdirected;
+mod moved;
 mod payload;
 mod pending_revocation;
 mod renew;
@@ -40,6 +41,7 @@ pub use list::{CountBy, LeaseCountGroup, LeaseCountPage, LeasePage, count, list,
 pub use location::select_namespace;
 pub use lookup::lookup;
 pub use misdirected::prefix_warning;
+pub use moved::moved_mount_warnings;
 pub use payload::payload;
 pub(crate) use payload::{find_payload, is_readable};
 pub use renew::{RenewedLease, renew};

@@ -259,6 +259,7 @@ impl Call for v1::RevokePrefixRequest {
 
         let mut warnings = own_leases_warning(!permit.has_sudo(), "revoked");
         warnings.extend(lease::prefix_warning(permit)?);
+        warnings.extend(lease::moved_mount_warnings(permit)?);
         warnings.extend(super::descendants::omitted(permit)?);
 
         let response = v1::RevokePrefixResponse {

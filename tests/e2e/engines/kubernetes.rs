@@ -208,6 +208,37 @@ fn a_namespace_is_deleted_once_its_token_is_repaired() {
 
 #[test]
 #[ignore = "system: real time"]
+fn revoking_a_moved_mount_reports_the_objects_that_remain() {
+    run(async |scenario| {
+        let cluster = single_node(scenario).await?;
+        let fixture = Fixture::start(scenario, &cluster).await?;
+        let mut http = connect(&cluster, 0).await?;
+        fixture.mount(&mut http).await?;
+
+        http.write("k8s/creds/rules", json!({})).await?.must_be(200)?;
+        http.write("k8s/config", json!({"service_account_jwt": "expired"})).await?.must_be(204)?;
+        http.write("sys/remount", json!({"from": "k8s", "to": "moved"})).await?.must_be(200)?;
+
+        let revoked = http.write("sys/leases/revoke-prefix/moved", json!({})).await?;
+        let warning = revoked.must_be(200)?.text("/warnings/0")?;
+        ensure!(warning.contains("`moved` issued before it was moved"), "{warning}");
+
+        http.write("moved/config", fixture.config.clone()).await?.must_be(204)?;
+        wait_until("the old leases are revoked", TIMEOUT, async || {
+            let mut http = connect(&cluster, 0).await?;
+            http.write("sys/leases/revoke-prefix/k8s", json!({})).await?.must_be(204)
+        })
+        .await?;
+        fixture.expect_objects(0)?;
+
+        http.write("moved/creds/rules", json!({})).await?.must_be(200)?;
+        http.write("sys/leases/revoke-prefix/moved", json!({})).await?.must_be(204)?;
+        fixture.expect_objects(0)
+    });
+}
+
+#[test]
+#[ignore = "system: real time"]
 fn a_crash_after_any_call_leaves_no_object() {
     run(async |scenario| {
         let mut cluster = single_node(scenario).await?;

@@ -125,6 +125,24 @@ impl TestCluster {
         expired.unwrap();
     }
 
+    fn move_mount(&mut self, root: &TokenId, from: &str, to: &str) {
+        let moved = self.commit(|context, random| {
+            let caller = identify(context, root)?;
+            let permit = authorize(context, &caller, ManageMounts::Remount)?;
+            mount::remount(&permit, &path(from), path(to), random)
+        });
+        moved.unwrap();
+    }
+
+    fn warns_of_move(&self, caller: &TokenId, prefix: &str) -> bool {
+        let warnings = self.read(|context| {
+            let caller = identify(context, caller)?;
+            let action = RevokePrefix::Normal(path(prefix));
+            moved_mount_warnings(&authorize(context, &caller, action)?)
+        });
+        !warnings.unwrap().is_empty()
+    }
+
     fn advance_ms(&mut self, ms: u64) {
         self.now = self.now.saturating_add_ms(ms);
     }
@@ -542,4 +560,60 @@ fn a_prefix_may_repeat_a_namespace_only_if_a_mount_has_that_name() {
 
     cluster.mount_database(&root, None);
     assert_eq!(reason(cluster.revoke_leases(&root, "db/creds")), "OK");
+}
+
+#[test]
+fn revoking_a_moved_mount_warns_until_its_earlier_credentials_are_revoked() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    cluster.namespace = cluster.create_namespace("shop");
+    let mount = cluster.mount_database(&root, None);
+    cluster.issue_and_confirm(&root, &mount);
+    cluster.move_mount(&root, "db", "team/sql");
+
+    for prefix in ["team", "team/sql", "team/sql/creds/app"] {
+        assert!(cluster.warns_of_move(&root, prefix), "{prefix}");
+    }
+    for prefix in ["db", "team/other"] {
+        assert!(!cluster.warns_of_move(&root, prefix), "{prefix}");
+    }
+
+    let now = cluster.now;
+    cluster
+        .commit(|context, _| queue_revoked_credentials(context, None, 10))
+        .unwrap();
+    cluster.record_all_results(&RevocationResult::Revoked(now));
+    assert!(!cluster.warns_of_move(&root, "team/sql"));
+}
+
+#[test]
+fn a_moved_mounts_queued_credentials_are_found_after_another_move() {
+    let (mut cluster, root, mount) = TestCluster::with_database(1);
+    cluster.issue_and_confirm(&root, &mount);
+
+    cluster.move_mount(&root, "db", "first");
+    cluster.move_mount(&root, "first", "second");
+
+    assert!(cluster.warns_of_move(&root, "second"));
+}
+
+#[test]
+fn a_moved_mount_causes_no_warning_about_its_current_credentials() {
+    let (mut cluster, root, mount) = TestCluster::with_database(1);
+    cluster.move_mount(&root, "db", "sql");
+    cluster.move_mount(&root, "sql", "db");
+
+    cluster.issue_and_confirm(&root, &mount);
+
+    assert!(!cluster.warns_of_move(&root, "db/creds/other"));
+}
+
+#[test]
+fn only_a_caller_with_sudo_learns_of_a_moved_mounts_credentials() {
+    let (mut cluster, root, mount) = TestCluster::with_database(1);
+    let app = cluster.child(&root, "app");
+    cluster.issue_and_confirm(&root, &mount);
+
+    cluster.move_mount(&root, "db", "sql");
+
+    assert!(!cluster.warns_of_move(&app, "sql"));
 }
