@@ -20,9 +20,24 @@ impl Verbatim {
         Some(Self(text))
     }
 
+    /// Serializes a value once, for use in several documents.
+    ///
+    /// # Errors
+    /// The same as those of [`to_string`].
+    pub fn serialized(value: &impl Serialize) -> Result<Self, Error> {
+        to_string(value).map(Self)
+    }
+
     /// Returns the text.
     pub fn get(&self) -> &str {
         &self.0
+    }
+}
+
+impl Default for Verbatim {
+    /// Returns JSON `null`.
+    fn default() -> Self {
+        Self("null".to_owned())
     }
 }
 

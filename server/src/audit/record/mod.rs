@@ -17,6 +17,7 @@ use std::time::SystemTime;
 
 use serde::Serialize;
 use tenure_core::{barrier::Barrier, policy::Operation};
+use tenure_json::Verbatim;
 
 use self::{
     auth::{Auth, auth},
@@ -41,6 +42,19 @@ pub enum RecordKind {
     Response,
     /// Both records, for a request without side effects.
     Both,
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    time: &'a str,
+    #[serde(rename = "type")]
+    kind: &'static str,
+    auth: &'a Verbatim,
+    request: &'a Verbatim,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    response: Option<&'a ResponsePart<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<&'a str>,
 }
 
 /// Formats a request's records for one device, each ending with a newline. Without a barrier there
@@ -73,22 +87,19 @@ pub fn format_records(
         .error
         .map(|error| clip_text(DeviceHasher::redact_tokens(hasher, error)));
     let time = prost_types::Timestamp::from(SystemTime::now()).to_string();
-    let time = serialized(&time);
 
     let mut lines = Vec::with_capacity(4 << 10);
-    let mut push = |kind: &str, auth: &str, response: Option<&str>, error: Option<&str>| {
-        let (kind, error) = (serialized(&kind), error.map(|error| serialized(&error)));
-        let fields = [
-            ("time", time.as_str()),
-            ("type", &kind),
-            ("auth", auth),
-            ("request", &request_part),
-        ];
-        let fields = fields
-            .into_iter()
-            .chain(response.map(|response| ("response", response)))
-            .chain(error.as_deref().map(|error| ("error", error)));
-        let json = tenure_json::join_object(fields);
+    let mut push = |kind, auth: &Verbatim, response, error| {
+        let line = Line {
+            time: &time,
+            kind,
+            auth,
+            request: &request_part,
+            response,
+            error,
+        };
+        // This cannot fail, because all keys are strings.
+        let json = tenure_json::to_string(&line).unwrap_or_default();
 
         lines.extend_from_slice(device.prefix.as_bytes());
         lines.extend_from_slice(escape_line_separators(json).as_bytes());
@@ -130,18 +141,13 @@ pub fn format_records(
         (_, Some(login)) => serialized(&login.to_audited(request)),
         _ => auth,
     };
-    push(
-        "response",
-        &auth,
-        Some(&serialized(&response)),
-        error.as_deref(),
-    );
+    push("response", &auth, Some(&response), error.as_deref());
     lines
 }
 
-fn serialized(part: &impl Serialize) -> String {
+fn serialized(part: &impl Serialize) -> Verbatim {
     // This cannot fail, because all keys are strings.
-    tenure_json::to_string(part).unwrap_or_default()
+    Verbatim::serialized(part).unwrap_or_default()
 }
 
 /// Returns the record used to test a device. It is the same as Vault's.
