@@ -28,6 +28,7 @@ mod identity_tokens;
 mod kubernetes;
 mod kv;
 mod kv_plan;
+mod kv_versioned;
 mod ldap;
 mod leftovers;
 mod listing;
