@@ -55,6 +55,10 @@ pub const TEMPLATE_WATCH_RETRY_MS: u64 = 1_000;
 pub const TEMPLATE_WATCH_RETRY_MS_MAX: u64 = 300_000;
 /// Minimum interval between reads of a secret that keeps changing.
 pub const TEMPLATE_CHANGE_MS_MIN: u64 = 25;
+/// Maximum backoff between reads of a static role whose rotation is overdue.
+pub const TEMPLATE_OVERDUE_MS_MAX: u64 = 10_000;
+/// That backoff is the time since the rotation became due, divided by this.
+pub const TEMPLATE_OVERDUE_DIVISOR: u32 = 10;
 /// Time that the `exec` child process has to exit before it is killed.
 pub const EXEC_STOP_MS_MAX: u64 = 30_000;
 /// Time that the child's process group has to exit after it was killed.

@@ -87,7 +87,7 @@ impl<U: Upstream> EnvironmentSource<U> {
             let next_fetch = store.start_due_fetches(Instant::now());
             tokio::select! {
                 event = store.next_event() => match event {
-                    FetchEvent::Changed(_) if queries.iter().all(|query| store.has_value(query)) => {
+                    FetchEvent::Changed { .. } if queries.iter().all(|query| store.has_value(query)) => {
                         let is_first = !self.has_published();
                         self.publish(&store)?;
                         if is_first {
@@ -102,7 +102,7 @@ impl<U: Upstream> EnvironmentSource<U> {
                         let problem = problem.trim_end();
                         return Err(EnvironmentError::Read(format!("{query}: {problem}{hint}")));
                     }
-                    FetchEvent::Changed(_) | FetchEvent::Unchanged => {}
+                    FetchEvent::Changed { .. } | FetchEvent::Unchanged => {}
                 },
                 Ok(()) = self.sessions.changed() => {
                     let old = std::mem::replace(&mut session, self.sessions.borrow().clone());

@@ -35,6 +35,8 @@ pub(super) struct Job {
     pub first_change_at: Option<Instant>,
     /// Whether the template has been rendered at least once.
     pub has_rendered: bool,
+    /// Whether a static role in the template has switched users since its output was last written.
+    pub has_stale_user: bool,
     /// Backoff after failed renderings.
     pub backoff: Backoff,
 }
@@ -90,6 +92,7 @@ fn build_job(body: &TemplateBody, target: Target, to: &Path) -> Result<Job, Stri
         next_render_at: Some(Instant::now()),
         first_change_at: None,
         has_rendered: false,
+        has_stale_user: false,
         backoff: backoff(),
     })
 }
@@ -97,6 +100,17 @@ fn build_job(body: &TemplateBody, target: Target, to: &Path) -> Result<Job, Stri
 impl Job {
     pub fn is_variable(&self) -> bool {
         matches!(self.target, Target::Variable(_))
+    }
+
+    pub fn is_due(&self, now: Instant) -> bool {
+        self.next_render_at.is_some_and(|due| due <= now)
+    }
+
+    /// Records that the output was written.
+    pub fn record_success(&mut self) {
+        self.has_rendered = true;
+        self.has_stale_user = false;
+        self.backoff = backoff();
     }
 
     /// Schedules a rendering, immediately or after the `wait` debounce.

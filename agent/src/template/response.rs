@@ -181,6 +181,14 @@ pub(super) fn lease_or_accessor(value: &Value) -> Option<String> {
 }
 
 impl Fetched {
+    /// Returns whether the value is a static role's credential with another user than `old`.
+    pub fn switches_user(&self, old: &Value) -> bool {
+        let field = |secret: &Value, name: &str| lookup(secret, &["Data", name]);
+
+        field(&self.value, "last_vault_rotation") != Value::Nil
+            && field(&self.value, "username") != field(old, "username")
+    }
+
     /// Returns whether the value equals `old`, ignoring fields that differ in every response.
     pub fn is_same_as(&self, old: &Value) -> bool {
         if !matches!(old, Value::Struct(_)) || matches!(self.validity, Validity::Certificate(_)) {

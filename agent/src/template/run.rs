@@ -20,7 +20,7 @@ use super::config::TemplateConfig;
 use super::fetch::Upstream;
 use super::job::{Job, Target, build_jobs};
 use super::language::{ExtraFile, Query};
-use super::store::{FetchEvent, Store, backoff};
+use super::store::{FetchEvent, Store};
 use super::watcher::Watcher;
 use super::{LOG, file};
 use crate::session::Sessions;
@@ -219,13 +219,17 @@ impl<U: Upstream> Renderer<U> {
     fn handle_event(&mut self, event: FetchEvent, exit_after_render: bool) {
         match event {
             FetchEvent::Unchanged => {}
-            FetchEvent::Changed(query) => {
+            FetchEvent::Changed {
+                query,
+                switches_user,
+            } => {
                 let now = Instant::now();
                 for job in self
                     .jobs
                     .iter_mut()
                     .filter(|job| job.queries.contains(&query))
                 {
+                    job.has_stale_user |= switches_user;
                     job.schedule(now);
                 }
             }
@@ -249,14 +253,12 @@ impl<U: Upstream> Renderer<U> {
 
     /// Renders the templates that are due, and updates the set of secrets to fetch.
     async fn render_due(&mut self) {
+        let now = Instant::now();
+        self.align_user_switches(now);
+
         let mut any_rendered = false;
         for job_index in 0..self.jobs.len() {
-            let now = Instant::now();
-            let Some(job) = self
-                .jobs
-                .get_mut(job_index)
-                .filter(|job| job.next_render_at.is_some_and(|due| due <= now))
-            else {
+            let Some(job) = self.jobs.get_mut(job_index).filter(|job| job.is_due(now)) else {
                 continue;
             };
             any_rendered = true;
@@ -309,6 +311,36 @@ impl<U: Upstream> Renderer<U> {
 
         if any_rendered {
             self.update_tracked_queries();
+            self.publish_variables();
+        }
+    }
+
+    /// Makes all templates with a stale user due as soon as one is. One may have the user and
+    /// another the password, and their `wait` settings must not separate the two.
+    fn align_user_switches(&mut self, now: Instant) {
+        if !self
+            .jobs
+            .iter()
+            .any(|job| job.has_stale_user && job.is_due(now))
+        {
+            return;
+        }
+
+        for job in self.jobs.iter_mut().filter(|job| job.has_stale_user) {
+            job.next_render_at = job.next_render_at.map(|_| now);
+        }
+    }
+
+    /// Passes changed variables to the child process, all at once. They are held back while one of
+    /// them is missing, or still belongs to a static role's previous user.
+    fn publish_variables(&self) {
+        let mut jobs = self.jobs.iter().filter(|job| job.is_variable());
+        let is_complete = jobs.all(|job| job.has_rendered && !job.has_stale_user);
+        let is_published = self.variables_sender.borrow().as_ref() == Some(&self.variables);
+
+        if is_complete && !is_published && !self.variables.is_empty() {
+            self.variables_sender
+                .send_replace(Some(self.variables.clone()));
         }
     }
 
@@ -353,7 +385,7 @@ impl<U: Upstream> Renderer<U> {
                     .map_err(|error| error.to_string())?
                     .map_err(|error| format!("failed to write the file: {error}"))?;
 
-                (job.has_rendered, job.backoff) = (true, backoff());
+                job.record_success();
                 if changed || extra_changed {
                     tracing::info!(target: LOG, "rendered {}", job.name);
                     let command = job
@@ -368,18 +400,9 @@ impl<U: Upstream> Renderer<U> {
                     return Err("an environment variable cannot contain a NUL byte".to_owned());
                 }
 
-                (job.has_rendered, job.backoff) = (true, backoff());
-                let text = OsString::from_vec(text);
-                let before = self.variables.insert(name.clone(), text.clone());
-
-                let variables_rendered = self
-                    .jobs
-                    .iter()
-                    .all(|job| job.has_rendered || !job.is_variable());
-                if before != Some(text) && variables_rendered {
-                    let variables = self.variables.clone();
-                    self.variables_sender.send_replace(Some(variables));
-                }
+                self.variables
+                    .insert(name.clone(), OsString::from_vec(text));
+                job.record_success();
             }
         }
 

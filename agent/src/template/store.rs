@@ -17,8 +17,8 @@ use super::language::{FetchedValues, Query};
 use super::response::{Fetched, Validity, lease_or_accessor};
 use super::watcher::{Watch, WatchTarget, Watcher};
 use crate::limits::{
-    TEMPLATE_CHANGE_MS_MIN, TEMPLATE_FILE_MS, TEMPLATE_LEASE_MS_MIN, TEMPLATE_RETRY_MS,
-    TEMPLATE_RETRY_MS_MAX,
+    TEMPLATE_CHANGE_MS_MIN, TEMPLATE_FILE_MS, TEMPLATE_LEASE_MS_MIN, TEMPLATE_OVERDUE_DIVISOR,
+    TEMPLATE_OVERDUE_MS_MAX, TEMPLATE_RETRY_MS, TEMPLATE_RETRY_MS_MAX,
 };
 use crate::wait::{Backoff, backoff_between, jitter};
 
@@ -32,7 +32,11 @@ type FetchFuture = Pin<Box<dyn Future<Output = (Query, FetchResult)> + Send>>;
 #[derive(Debug)]
 pub(super) enum FetchEvent {
     /// The templates that use the value must be rendered again.
-    Changed(Query),
+    Changed {
+        query: Query,
+        /// Whether the value is a static role that now serves its other user.
+        switches_user: bool,
+    },
     /// The value is unchanged.
     Unchanged,
     /// The fetch failed. Includes the number of consecutive failures.
@@ -50,6 +54,23 @@ struct Entry {
     watch: Option<Watch>,
     /// Whether the watch, not the schedule, requested the next or current fetch.
     is_notified: bool,
+    /// The time since which reads of a static role have found its rotation due.
+    overdue_since: Option<Instant>,
+}
+
+impl Entry {
+    /// Returns the validity to schedule the next fetch by. A rotation can keep failing, so the reads
+    /// of an overdue static role back off.
+    fn back_off_if_overdue(&mut self, validity: Validity, now: Instant) -> Validity {
+        if validity != Validity::UntilRotation(Duration::ZERO) {
+            self.overdue_since = None;
+            return validity;
+        }
+
+        let overdue_for = now - *self.overdue_since.get_or_insert(now);
+        let longest = Duration::from_millis(TEMPLATE_OVERDUE_MS_MAX);
+        Validity::UntilRotation(longest.min(overdue_for / TEMPLATE_OVERDUE_DIVISOR))
+    }
 }
 
 /// Events during a fetch, which may make its result stale.
@@ -132,6 +153,7 @@ impl<U: Upstream> Store<U> {
                     during_fetch: DuringFetch::default(),
                     watch: None,
                     is_notified: false,
+                    overdue_since: None,
                 };
                 self.entries.insert(query.clone(), entry);
             }
@@ -278,10 +300,17 @@ impl<U: Upstream> Store<U> {
                     }
                     None => during_fetch.refresh_requested && !query.is_write(),
                 };
+
+                let old = self.fetched_values.get(&query);
+                if !old.is_some_and(|old| fetched.is_same_as(old)) {
+                    entry.overdue_since = None;
+                }
+                let validity = entry.back_off_if_overdue(fetched.validity, now);
+
                 let delay = if may_be_stale {
                     Duration::from_millis(TEMPLATE_LEASE_MS_MIN)
                 } else {
-                    refresh_delay(fetched.validity, &self.settings)
+                    refresh_delay(validity, &self.settings)
                 };
                 entry.next_fetch_at = Some(now + delay);
 
@@ -309,9 +338,14 @@ impl<U: Upstream> Store<U> {
         if !always_renders && old.is_some_and(|old| fetched.is_same_as(old)) {
             return FetchEvent::Unchanged;
         }
+
+        let switches_user = old.is_some_and(|old| fetched.switches_user(old));
         self.certificate_files.remove(&query);
         Arc::make_mut(&mut self.fetched_values).insert(query.clone(), fetched.value);
-        FetchEvent::Changed(query)
+        FetchEvent::Changed {
+            query,
+            switches_user,
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests of templates against a fake upstream: what is fetched, written and run, and when.
 
+mod static_roles;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -25,6 +27,8 @@ use crate::testing::{passed_in_own_process, unreachable_client};
 #[derive(Clone, Default)]
 struct FakeUpstream {
     responses: Arc<Mutex<BTreeMap<String, Json>>>,
+    /// The path of every request that found a response.
+    hits: Arc<Mutex<Vec<String>>>,
     /// The path of every request that found nothing.
     misses: watch::Sender<Vec<String>>,
 }
@@ -56,7 +60,9 @@ impl Upstream for FakeUpstream {
     async fn execute(&self, request: Request<Bytes>) -> Response<Bytes> {
         let path = request.uri().path();
         let found = self.responses.lock().unwrap().get(path).cloned();
-        if found.is_none() {
+        if found.is_some() {
+            self.hits.lock().unwrap().push(path.to_owned());
+        } else {
             self.misses.send_modify(|paths| paths.push(path.to_owned()));
         }
         let status = if found.is_some() { 200 } else { 404 };
@@ -253,7 +259,10 @@ async fn change_during_a_fetch_causes_another_fetch() {
     store.set_tracked_queries(&[query.clone()].into(), now);
     store.start_due_fetches(now);
     store.secret_changed(&query, now);
-    assert!(matches!(store.next_event().await, FetchEvent::Changed(_)));
+    assert!(matches!(
+        store.next_event().await,
+        FetchEvent::Changed { .. }
+    ));
     assert_eq!(store.start_due_fetches(now + Duration::from_secs(1)), None);
     // The value is the same, so no template is rendered and no command runs.
     assert!(matches!(store.next_event().await, FetchEvent::Unchanged));

@@ -10,6 +10,7 @@ use tenure_edge::config::expand_address_templates;
 use super::bytes;
 use super::call::{ANY, Args, Function, FunctionResult, function, list, text};
 use super::pass::{Query, RenderPass};
+use super::sprig::clean_path;
 use super::value::Value;
 
 pub(super) const FUNCTIONS: &[Function] = &[
@@ -129,9 +130,16 @@ fn variable(name: &str) -> Option<String> {
 fn secret(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
     let path = secret_path(args)?;
     Ok(pass.query(match args.len() {
-        1 => Query::Read(path),
+        1 => Query::Read(normalize_read_path(&path)),
         _ => Query::Write(path, parameters(args)?),
     }))
+}
+
+/// Normalizes a path, so that all spellings of a secret share one read. Separate reads could return
+/// the user of one rotation and the password of another.
+fn normalize_read_path(text: &str) -> String {
+    let (path, parameters) = text.split_at(text.find('?').unwrap_or(text.len()));
+    clean_path(path) + parameters
 }
 
 fn secret_path(args: Args<'_>) -> Result<String, String> {
