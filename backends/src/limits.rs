@@ -104,6 +104,10 @@ pub const STATIC_ROLE_PERIOD_SECONDS_MIN: u64 = 5;
 pub const ROTATION_RETRY_MS_MIN: u64 = 10_000;
 /// Maximum backoff after a failed password rotation.
 pub const ROTATION_RETRY_MS_MAX: u64 = 600_000;
+/// Maximum length of the error that is stored with a static role. A longer one is truncated.
+pub const ROTATION_ERROR_BYTES_MAX: usize = 1_024;
+/// A static role whose rotation is this late is reported as a problem.
+pub const ROTATION_OVERDUE_MS: u64 = 5 * 60_000;
 /// Maximum number of open connections to a database.
 pub const DATABASE_CONNECTIONS_MAX: u32 = 64;
 /// Maximum number of versions of a transit key. All are deleted in one transaction.

@@ -7,14 +7,14 @@ use tenure_core::{
     request_error::RequestError,
     state::{BackendKey, Txn},
     token::Context,
-    types::{MountId, UnixMillis},
+    types::MountId,
 };
 
 use super::credentials::with_hooks;
 use crate::framework::{
     database::DatabaseServer,
-    follow_up::{Rotation, RotationOutcome, RotationTarget},
-    hooks::{DuePasswords, RotationHooks, ScanPage},
+    follow_up::{FinishedAttempt, Rotation, RotationStatus, RotationTarget},
+    hooks::{RotationHooks, RotationScan, ScanPage},
     request::Scope,
 };
 
@@ -51,8 +51,7 @@ pub fn connections(
     })
 }
 
-/// Returns the due passwords in one page of a mount's records, and the cursor for the next page, if
-/// any.
+/// Returns the due and overdue passwords in one page of a mount's records.
 ///
 /// # Errors
 /// Fails if the state cannot be read.
@@ -60,23 +59,25 @@ pub fn due_passwords(
     context: Context<'_>,
     mount: MountId,
     after: Option<BackendKey>,
-) -> Result<ScanPage<DuePasswords>, RequestError> {
+) -> Result<RotationScan, RequestError> {
     with_rotation_hooks(context, mount, |hooks, scope| {
         if scope.mount.closing {
-            return Ok((Vec::new(), None));
+            return Ok(RotationScan::default());
         }
 
-        let (mut due, next) = (hooks.find_due)(scope, after)?;
+        let mut scan = (hooks.find_due)(scope, after)?;
 
         // A static role's new password would be deleted before anyone could read it. A due root target
         // only resolves an interrupted rotation, which may block the repair of its connection.
-        if !due.is_empty() && !namespace::is_open(scope.context)? {
-            for connection in &mut due {
+        let has_work = !scan.due.is_empty() || scan.overdue > 0;
+        if has_work && !namespace::is_open(scope.context)? {
+            scan.overdue = 0;
+            for connection in &mut scan.due {
                 connection.targets.retain(|target| target.is_root);
             }
         }
 
-        Ok((due, next))
+        Ok(scan)
     })
 }
 
@@ -98,19 +99,37 @@ pub fn begin_rotation(
     })
 }
 
-/// Records the outcome of the attempt that started at `started_at`. Returns `None` if that attempt
-/// has timed out or been superseded. A later attempt then resolves any pending rotation.
+/// Records the outcome of an attempt. Returns `None` if the attempt has timed out or been
+/// superseded. A later attempt then resolves any pending rotation.
 ///
 /// # Errors
 /// Fails if the state cannot be read or a record cannot be encrypted.
 pub fn finish_rotation(
     context: Context<'_>,
-    (owner, started_at): (&RotationTarget, UnixMillis),
-    outcome: RotationOutcome,
+    attempt: FinishedAttempt<'_>,
     random: &mut dyn Random,
-) -> Result<Option<Txn>, RequestError> {
-    with_rotation_hooks(context, owner.mount, |hooks, scope| {
-        (hooks.finish)(scope, (owner, started_at), outcome, random)
+) -> Result<Option<(Txn, RotationStatus)>, RequestError> {
+    with_rotation_hooks(context, attempt.target.mount, |hooks, scope| {
+        (hooks.finish)(scope, attempt, random)
+    })
+}
+
+/// Records why the due rotations of `targets`, which belong to one mount, could not start.
+///
+/// # Errors
+/// Fails if the state cannot be read or a record cannot be encrypted.
+pub fn record_rotation_error(
+    context: Context<'_>,
+    targets: &[RotationTarget],
+    error: &str,
+    random: &mut dyn Random,
+) -> Result<Txn, RequestError> {
+    let Some(first) = targets.first() else {
+        return Ok(Txn::default());
+    };
+
+    with_rotation_hooks(context, first.mount, |hooks, scope| {
+        (hooks.record_error)(scope, targets, error, random)
     })
 }
 

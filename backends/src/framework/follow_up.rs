@@ -1,6 +1,8 @@
 //! Work in an external system that runs after a request's transaction commits. The response waits
 //! for it.
 
+use std::fmt;
+
 use tenure_core::{
     barrier::NameChain,
     dedupe::PendingRequest,
@@ -166,6 +168,17 @@ pub struct Rotation {
     pub request: Option<PendingRequest>,
 }
 
+impl Rotation {
+    /// Returns the password's status if the outcome of this attempt is never recorded.
+    pub fn status_if_interrupted(&self) -> RotationStatus {
+        if self.target.is_root {
+            RotationStatus::Unverified
+        } else {
+            RotationStatus::Pending
+        }
+    }
+}
+
 /// The settings for logging in to one server with the old and the new password.
 pub struct PasswordProbes {
     /// Uses the old password.
@@ -200,4 +213,55 @@ pub enum RotationOutcome {
     Unknown,
     /// Either password may be in effect, and the attempt may still be applied.
     Pending,
+}
+
+/// An attempt to rotate a password, after the external system has responded or timed out.
+#[derive(Clone, Copy)]
+pub struct FinishedAttempt<'a> {
+    /// The connection or static role whose password is rotated.
+    pub target: &'a RotationTarget,
+    /// When the attempt started.
+    pub started_at: UnixMillis,
+    /// Which password is in effect.
+    pub outcome: RotationOutcome,
+    /// The cause of the failure, if any. It contains no password.
+    pub error: Option<&'a str>,
+}
+
+/// What happens to a password without another request. Its `Display` text ends the error of a failed
+/// rotation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RotationStatus {
+    /// The stored password is in effect, and no rotation is due.
+    Idle,
+    /// The stored password is in effect, and a rotation is due.
+    Due,
+    /// A static role's new password may be in effect, and will be set again.
+    Pending,
+    /// A connection's new password may be in effect. It is verified, but not set again.
+    Unverified,
+}
+
+impl RotationStatus {
+    /// Returns whether an attempt may have taken effect.
+    pub fn may_be_applied(self) -> bool {
+        !matches!(self, Self::Idle | Self::Due)
+    }
+}
+
+impl fmt::Display for RotationStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Idle => "the password is unchanged",
+            Self::Due => "the password is unchanged, but a rotation is due, so retries continue",
+            Self::Pending => {
+                "the password may have changed or may still change, because retries continue until \
+                 the rotation completes"
+            }
+            Self::Unverified => {
+                "the password may have changed, so Tenure stores the old and the new one until a \
+                 login shows which is in effect"
+            }
+        })
+    }
 }

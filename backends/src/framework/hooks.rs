@@ -6,15 +6,15 @@ use tenure_core::{
     lease::credential::RoleTtls,
     random::Random,
     request_error::RequestError,
-    state::{BackendKey, CredentialRecord, Txn},
-    types::{Ttl, UnixMillis},
+    state::{BackendKey, ConnectionKey, CredentialRecord, Txn},
+    types::Ttl,
 };
 
 use super::{
     aws::AwsUserRevocation,
     database::{DatabaseServer, DatabaseUserRevocation},
     external_call::ExternalCalls,
-    follow_up::{Rotation, RotationOutcome, RotationTarget},
+    follow_up::{FinishedAttempt, Rotation, RotationStatus, RotationTarget},
     kubernetes::KubernetesRevocation,
     request::{Request, Scope},
 };
@@ -40,12 +40,13 @@ pub struct RotationHooks {
     /// have no lease.
     pub connections: ScanHook<DatabaseServer>,
     /// Lists the passwords that are due for rotation.
-    pub find_due: ScanHook<DuePasswords>,
+    pub find_due: fn(&Scope<'_>, Option<BackendKey>) -> Result<RotationScan, RequestError>,
     /// Starts a password's rotation, if it is still due.
     pub begin: BeginRotationHook,
-    /// Records the outcome of the attempt that started at the given time, unless that attempt has
-    /// timed out or been superseded.
+    /// Records the outcome of an attempt, unless it has timed out or been superseded.
     pub finish: FinishRotationHook,
+    /// Records why rotations that are due could not start.
+    pub record_error: RecordErrorHook,
 }
 
 /// Returns the name of the role that issued a credential. Its lease ID ends in `<role>/<suffix>`.
@@ -77,10 +78,12 @@ pub type BeginRotationHook = fn(
 /// See [`RotationHooks::finish`].
 pub type FinishRotationHook = fn(
     &Scope<'_>,
-    (&RotationTarget, UnixMillis),
-    RotationOutcome,
+    FinishedAttempt<'_>,
     &mut dyn Random,
-) -> Result<Option<Txn>, RequestError>;
+) -> Result<Option<(Txn, RotationStatus)>, RequestError>;
+/// See [`RotationHooks::record_error`].
+pub type RecordErrorHook =
+    fn(&Scope<'_>, &[RotationTarget], &str, &mut dyn Random) -> Result<Txn, RequestError>;
 
 /// Describes how to revoke a credential.
 pub enum CredentialRevocation {
@@ -96,10 +99,25 @@ pub enum CredentialRevocation {
     Local(LocalRevokeHook),
 }
 
+/// The state of the rotations in one page of a mount's records.
+#[derive(Default)]
+pub struct RotationScan {
+    /// The passwords to rotate now, by connection.
+    pub due: Vec<DuePasswords>,
+    /// The number of static roles that are at least [`ROTATION_OVERDUE_MS`] late.
+    ///
+    /// [`ROTATION_OVERDUE_MS`]: crate::limits::ROTATION_OVERDUE_MS
+    pub overdue: u32,
+    /// The cursor for the next page, if any.
+    pub next_page: Option<BackendKey>,
+}
+
 /// Passwords that are due for rotation, in rotation order.
 pub struct DuePasswords {
     /// The connection through which they are all rotated.
-    pub server: DatabaseServer,
+    pub connection: ConnectionKey,
+    /// The connection's settings, or `None` if it was deleted.
+    pub server: Option<DatabaseServer>,
     /// The connection and static roles that own the passwords.
     pub targets: Vec<RotationTarget>,
 }

@@ -21,7 +21,7 @@ use tokio::{
 };
 
 pub use self::queue::start;
-use super::registry::Drivers;
+use super::{passwords::RotationMetrics, registry::Drivers};
 use crate::{
     error::Error,
     limits::{DATABASE_RETRY_MS_MAX, DATABASE_RETRY_MS_MIN},
@@ -39,6 +39,8 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct CredentialManager {
     /// The drivers for external systems.
     pub drivers: Drivers,
+    /// The metrics of password rotations.
+    pub rotations: RotationMetrics,
     /// Wakes the revocation worker.
     wake: Notify,
     /// Signals that a revocation succeeded or failed.

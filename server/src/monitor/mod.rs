@@ -22,6 +22,7 @@ use tenure_edge::listen::TlsReload;
 use tenure_platform::blocking::spawn_blocking;
 use tokio::time::sleep;
 
+pub(crate) use self::sustained::SustainedCondition;
 use self::{
     backlog::BacklogCheck, caches::CacheMonitor, certificates::CertificateCheck,
     compaction::CompactionCheck, integrity::IntegrityCheck, non_voters::NonVoterCheck,

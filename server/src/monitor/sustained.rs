@@ -4,7 +4,7 @@
 const CHECKS: u8 = 3;
 
 #[derive(Default)]
-pub(super) struct SustainedCondition {
+pub(crate) struct SustainedCondition {
     /// Rises with each positive check, up to [`CHECKS`], and falls with each other one.
     level: u8,
     is_sustained: bool,
@@ -12,7 +12,7 @@ pub(super) struct SustainedCondition {
 
 impl SustainedCondition {
     /// Records the result of a check, and returns whether the condition is sustained.
-    pub(super) fn update(&mut self, is_present: bool) -> bool {
+    pub(crate) fn update(&mut self, is_present: bool) -> bool {
         if is_present {
             self.level = CHECKS.min(self.level + 1);
             self.is_sustained |= self.level == CHECKS;

@@ -92,16 +92,19 @@ impl Pipeline {
                 }
             }
             FollowUp::Rotate(rotation) => {
+                let status = rotation.status_if_interrupted();
                 let state = state.clone();
                 let credentials = Arc::clone(credentials);
                 let rotation_task = tokio::spawn(async move {
                     passwords::rotate(&state, &credentials, &rotation).await
                 });
-                match timeout_at(context.deadline, rotation_task).await {
-                    Ok(Ok(outcome)) => outcome.map(|()| response),
-                    Ok(Err(_)) => Err(Error::active_node_lost(Applied::Maybe)),
-                    Err(_) => Err(Error::deadline(Applied::Maybe)),
-                }
+
+                let error = match timeout_at(context.deadline, rotation_task).await {
+                    Ok(Ok(outcome)) => return outcome.map(|()| response),
+                    Ok(Err(_)) => Error::active_node_lost(Applied::Maybe),
+                    Err(_) => Error::deadline(Applied::Maybe),
+                };
+                Err(passwords::with_status(error, status))
             }
             FollowUp::Reset(connection) => {
                 for driver in credentials.drivers.databases() {

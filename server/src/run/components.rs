@@ -85,6 +85,7 @@ impl Components {
         raft_runtime: Handle,
     ) -> Result<Self, RunError> {
         let observers = Observers::default();
+        observers.credentials.rotations.register(&metrics);
         let seals = Arc::new(ConfiguredSeals::from_config(&config.seal));
 
         // The peer port starts before the pipeline exists, so the receiver of forwarded requests

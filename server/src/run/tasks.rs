@@ -163,7 +163,12 @@ fn on_activation(
             Arc::clone(&problems),
             deactivated.clone(),
         );
-        passwords::start(state.clone(), Arc::clone(&credentials), deactivated.clone());
+        passwords::start(
+            state.clone(),
+            Arc::clone(&credentials),
+            Arc::clone(&problems),
+            deactivated.clone(),
+        );
         periodic::start(state.clone(), Arc::clone(&credentials), deactivated.clone());
         snapshots.start(deactivated.clone());
         expiration::start(expiration.clone(), deactivated);

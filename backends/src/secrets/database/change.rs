@@ -97,6 +97,11 @@ impl PasswordChange {
         !self.is_in_flight(now) && self.retry_at_ms <= now.get()
     }
 
+    /// Returns the time since which the rotation has been waiting for its next attempt.
+    pub fn waiting_since(&self) -> UnixMillis {
+        UnixMillis::new(self.in_flight_until_ms.max(self.retry_at_ms))
+    }
+
     /// Returns whether this is the first attempt.
     pub fn is_first_attempt(&self) -> bool {
         !self.has_earlier_attempt

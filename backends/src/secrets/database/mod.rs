@@ -73,6 +73,7 @@ pub static BACKEND: Backend = Backend::new(
         find_due: rotation::find_due_rotations,
         begin: rotation::begin_due_rotation,
         finish: rotation::finish_attempt,
+        record_error: rotation::record_error,
     }),
 });
 

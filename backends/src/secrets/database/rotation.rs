@@ -5,10 +5,11 @@
 use std::collections::BTreeMap;
 
 use tenure_core::{
+    lease::credential::connection_key,
     random::Random,
     request_error::RequestError,
     state::{BackendKey, BackendRows, Row, Txn, key_of, range_of, successor},
-    types::{Secret, UnixMillis, limits::PAGE_ROWS_MAX},
+    types::{Secret, limits::PAGE_ROWS_MAX},
 };
 
 use super::{
@@ -19,8 +20,12 @@ use super::{
 use crate::{
     backend::Reply,
     database::{DatabaseCall, DatabaseOperation, DatabaseServer},
-    follow_up::{FollowUp, PasswordProbes, Rotation, RotationOutcome, RotationTarget},
-    hooks::{DuePasswords, ScanPage},
+    follow_up::{
+        FinishedAttempt, FollowUp, PasswordProbes, Rotation, RotationOutcome, RotationStatus,
+        RotationTarget,
+    },
+    hooks::{DuePasswords, RotationScan},
+    limits::ROTATION_OVERDUE_MS,
     records::{self, Record},
     request::{Request, Scope},
 };
@@ -107,15 +112,16 @@ pub(super) fn read_record_page(
     Ok(rows)
 }
 
-/// Returns the passwords that are due for rotation in one page of the mount's records.
+/// Returns the due and overdue passwords in one page of the mount's records.
 pub(super) fn find_due_rotations(
     scope: &Scope<'_>,
     after: Option<BackendKey>,
-) -> Result<ScanPage<DuePasswords>, RequestError> {
+) -> Result<RotationScan, RequestError> {
     let now = scope.context.now;
     let rows = read_record_page(scope, after)?;
 
-    let mut due: BTreeMap<String, DuePasswords> = BTreeMap::new();
+    let mut overdue = 0;
+    let mut targets: BTreeMap<String, Vec<RotationTarget>> = BTreeMap::new();
     for row in &rows {
         let (connection, is_root) = match row.key.kind {
             Connection::KIND => {
@@ -126,34 +132,38 @@ pub(super) fn find_due_rotations(
             }
             StaticRole::KIND => {
                 let role: StaticRole = records::decode(&row.value)?;
+                let report_at = role
+                    .overdue_since(now)
+                    .map(|since| since.saturating_add_ms(ROTATION_OVERDUE_MS));
+                overdue += u32::from(report_at.is_some_and(|at| at <= now));
                 (role.is_due(now).then_some(role.db_name), false)
             }
             _ => continue,
         };
         let Some(name) = connection else { continue };
 
-        let target = RotationTarget {
+        targets.entry(name).or_default().push(RotationTarget {
             mount: scope.mount.id,
             is_root,
             name: row.value.name.clone(),
-        };
-        if let Some(existing) = due.get_mut(&name) {
-            existing.targets.push(target);
-        } else if let Some(connection) = scope.get::<Connection>(&name)? {
-            let server = connection.server(scope, &name);
-            let target = vec![target];
-            due.insert(
-                name,
-                DuePasswords {
-                    server,
-                    targets: target,
-                },
-            );
-        }
+        });
     }
 
-    let next_cursor = rows.last().map(|row| row.key);
-    Ok((due.into_values().collect(), next_cursor))
+    let mut due = Vec::new();
+    for (name, targets) in targets {
+        let connection = scope.get::<Connection>(&name)?;
+        due.push(DuePasswords {
+            connection: connection_key(scope.context.view, scope.mount.id, &name),
+            server: connection.map(|connection| connection.server(scope, &name)),
+            targets,
+        });
+    }
+
+    Ok(RotationScan {
+        due,
+        overdue,
+        next_page: rows.last().map(|row| row.key),
+    })
 }
 
 /// Starts a rotation that is due. For a static role, the rotation sets the new password. For a
@@ -192,23 +202,26 @@ pub(super) fn begin_due_rotation(
     let Some(mut role) = role.filter(|role| role.is_due(now)) else {
         return Ok(None);
     };
-    let Some(connection) = scope.get::<Connection>(&role.db_name)? else {
-        return Ok(None);
-    };
 
+    let connection = Connection::load(scope, &role.db_name)?;
     let rotation = role.begin(scope, name, &connection, random)?;
     records::write(scope.context, record_id, &role, &mut txn, random)?;
     Ok(Some((txn, rotation)))
 }
 
-/// Records the outcome of the attempt that started at `started_at`. Returns `None` if that attempt
-/// has timed out or been superseded.
+/// Records the outcome of an attempt. Returns `None` if the attempt has timed out or been
+/// superseded.
 pub(super) fn finish_attempt(
     scope: &Scope<'_>,
-    (target, started_at): (&RotationTarget, UnixMillis),
-    outcome: RotationOutcome,
+    attempt: FinishedAttempt<'_>,
     random: &mut dyn Random,
-) -> Result<Option<Txn>, RequestError> {
+) -> Result<Option<(Txn, RotationStatus)>, RequestError> {
+    let FinishedAttempt {
+        target,
+        started_at,
+        outcome,
+        error,
+    } = attempt;
     let context = scope.context;
     let name = target.name.as_str();
     let mut txn = Txn::default();
@@ -226,8 +239,13 @@ pub(super) fn finish_attempt(
         let change = &mut connection.password_change;
         let password = &mut connection.password;
         PasswordChange::record_outcome(change, password, outcome, context.now);
+        let status = match change {
+            Some(_) => RotationStatus::Unverified,
+            None => RotationStatus::Idle,
+        };
+
         records::write(context, record_id, &connection, &mut txn, random)?;
-        return Ok(Some(txn));
+        return Ok(Some((txn, status)));
     }
 
     let role = scope.get::<StaticRole>(name)?;
@@ -235,16 +253,44 @@ pub(super) fn finish_attempt(
         return Ok(None);
     };
 
-    if outcome == RotationOutcome::Changed {
-        super::watch::record_rotation(scope, &mut txn, name)?;
-    }
-    if role.finish(outcome, context.now) {
-        records::write(context, record_id, &role, &mut txn, random)?;
-    } else {
+    if !role.finish(outcome, context.now) {
         let barrier = context.view.barrier();
         let key = BackendKey::new(barrier, scope.mount.id, StaticRole::KIND, name);
         txn.delete::<BackendRows>(&key);
+        return Ok(Some((txn, RotationStatus::Idle)));
     }
 
-    Ok(Some(txn))
+    if outcome == RotationOutcome::Changed {
+        super::watch::record_rotation(scope, &mut txn, name)?;
+    }
+    if let Some(error) = error {
+        role.set_error(scope, error);
+    }
+
+    records::write(context, record_id, &role, &mut txn, random)?;
+    Ok(Some((txn, role.status(context.now))))
+}
+
+/// Stores `error` with each static role that is still due. A role that has this error already is not
+/// written again, so a long outage does not cause a write for each retry.
+pub(super) fn record_error(
+    scope: &Scope<'_>,
+    targets: &[RotationTarget],
+    error: &str,
+    random: &mut dyn Random,
+) -> Result<Txn, RequestError> {
+    let mut txn = Txn::default();
+
+    for target in targets.iter().filter(|target| !target.is_root) {
+        let name = target.name.as_str();
+        if let Some(mut role) = scope.get::<StaticRole>(name)?
+            && role.is_due(scope.context.now)
+            && role.set_error(scope, error)
+        {
+            let record_id = (scope.mount.id, name.into());
+            records::write(scope.context, record_id, &role, &mut txn, random)?;
+        }
+    }
+
+    Ok(txn)
 }

@@ -11,12 +11,12 @@ use tenure_core::{
 
 use super::*;
 use crate::{
-    CredentialRevocation, begin_rotation, credential_revocation,
+    CredentialRevocation, RotationScan, begin_rotation, credential_revocation,
     database::DatabaseOutcome,
     due_passwords,
     external_call::{ExternalCalls, ExternalResult, Planning},
     finish_rotation,
-    follow_up::{Rotation, RotationOutcome, RotationTarget},
+    follow_up::{FinishedAttempt, Rotation, RotationOutcome, RotationStatus, RotationTarget},
     renew_credential,
     testing::*,
 };
@@ -234,21 +234,24 @@ fn unconfirmed_credential_is_queued_for_revocation() {
     assert_eq!(cluster.rows::<Credentials>().len(), 1);
 }
 
-/// Returns the passwords that are due for rotation.
-fn due_now(cluster: &mut TestCluster) -> Vec<RotationTarget> {
+pub(super) fn scan(cluster: &mut TestCluster) -> RotationScan {
     let mount = cluster.rows::<Mounts>()[0].value[0].id;
-    let due = cluster.commit(|context, _| {
+    let scan = cluster.commit(|context, _| {
         let txn = Txn::default();
-        let (response, _) = due_passwords(context, mount, None)?;
+        let response = due_passwords(context, mount, None)?;
         Ok::<_, RequestError>(Plan { txn, response })
     });
-    due.unwrap()
-        .into_iter()
-        .flat_map(|due| due.targets)
-        .collect()
+
+    scan.unwrap()
 }
 
-fn begin(cluster: &mut TestCluster, target: &RotationTarget) -> Rotation {
+/// Returns the passwords that are due for rotation.
+pub(super) fn due_now(cluster: &mut TestCluster) -> Vec<RotationTarget> {
+    let due = scan(cluster).due;
+    due.into_iter().flat_map(|due| due.targets).collect()
+}
+
+pub(super) fn begin(cluster: &mut TestCluster, target: &RotationTarget) -> Rotation {
     let result = cluster.commit(|context, random| {
         let (txn, response) = begin_rotation(context, target, random)?.unwrap();
         Ok::<_, RequestError>(Plan { txn, response })
@@ -256,13 +259,24 @@ fn begin(cluster: &mut TestCluster, target: &RotationTarget) -> Rotation {
     result.unwrap()
 }
 
-fn finish(cluster: &mut TestCluster, target: &RotationTarget, outcome: RotationOutcome) {
+/// Records the outcome of the attempt that started now.
+pub(super) fn finish(
+    cluster: &mut TestCluster,
+    target: &RotationTarget,
+    outcome: RotationOutcome,
+) -> RotationStatus {
     let finished = cluster.commit(|context, random| {
-        let txn = finish_rotation(context, (target, context.now), outcome, random)?;
-        let txn = txn.unwrap();
-        Ok::<_, RequestError>(Plan { txn, response: () })
+        let attempt = FinishedAttempt {
+            target,
+            started_at: context.now,
+            outcome,
+            error: (outcome != RotationOutcome::Changed).then_some("no privilege"),
+        };
+        let (txn, response) = finish_rotation(context, attempt, random)?.unwrap();
+        Ok::<_, RequestError>(Plan { txn, response })
     });
-    finished.unwrap();
+
+    finished.unwrap()
 }
 
 #[test]
@@ -469,8 +483,13 @@ fn stale_rotation_outcome_is_ignored() {
     assert_eq!(reason(rejected), "ROTATION_PENDING");
     let finish_stale = |cluster: &mut TestCluster, target: &RotationTarget| {
         let recorded = cluster.commit(|context, random| {
-            let attempt = (target, first);
-            let txn = finish_rotation(context, attempt, RotationOutcome::Unchanged, random)?;
+            let attempt = FinishedAttempt {
+                target,
+                started_at: first,
+                outcome: RotationOutcome::Unchanged,
+                error: None,
+            };
+            let txn = finish_rotation(context, attempt, random)?.map(|(txn, _)| txn);
             let response = txn.is_some();
             let txn = txn.unwrap_or_default();
             Ok::<_, RequestError>(Plan { txn, response })

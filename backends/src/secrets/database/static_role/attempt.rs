@@ -1,0 +1,125 @@
+//! Starts an attempt to rotate a static role's password, and records its result.
+
+use tenure_core::{
+    cluster_version::is_at_least,
+    random::Random,
+    request_error::RequestError,
+    types::{ClusterVersion, UnixMillis},
+};
+
+use super::StaticRole;
+use crate::{
+    database::{DatabaseCall, DatabaseOperation},
+    follow_up::{Rotation, RotationOutcome, RotationStatus, RotationTarget},
+    limits::ROTATION_ERROR_BYTES_MAX,
+    request::Scope,
+    secrets::database::{
+        change::{PasswordChange, set_password},
+        connection::Connection,
+    },
+};
+
+impl StaticRole {
+    /// Starts a rotation of the password.
+    pub fn begin(
+        &mut self,
+        scope: &Scope<'_>,
+        name: &str,
+        connection: &Connection,
+        random: &mut dyn Random,
+    ) -> Result<Rotation, RequestError> {
+        // Check on every rotation, because the connection's allowed roles and user may have
+        // changed.
+        connection.check_role(name)?;
+        if self.username == connection.username {
+            let problem = "is the connection's own user; use rotate-root to change its password";
+            return Err(RequestError::argument(Self::FIELD.username.name, problem));
+        }
+
+        let now = scope.context.now;
+        if !self.is_pending() && is_at_least(scope.context.view, ClusterVersion::V9) {
+            self.pending_since_ms = now.get();
+        }
+
+        let generate = || connection.new_password(scope, &self.password_policy, random);
+        let new_password = PasswordChange::begin(&mut self.change, now, generate)?;
+        let templates_and_user = (&*self.rotation_statements, &*self.username);
+        let statements = set_password(connection, templates_and_user, new_password)?;
+
+        Ok(Rotation {
+            target: RotationTarget {
+                mount: scope.mount.id,
+                is_root: false,
+                name: name.to_owned(),
+            },
+            started_at: now,
+            call: DatabaseCall {
+                server: connection.server(scope, &self.db_name),
+                operation: DatabaseOperation::Run(statements),
+            },
+            // No login probes, because the user may not be allowed to log in from this host.
+            probes: None,
+            request: None,
+        })
+    }
+
+    /// Records the outcome of an attempt. Returns false if the initial rotation failed, in which
+    /// case the role must be deleted.
+    pub fn finish(&mut self, outcome: RotationOutcome, now: UnixMillis) -> bool {
+        let change = self.change.as_ref();
+        let is_rejected = outcome == RotationOutcome::NotApplied
+            && change.is_some_and(PasswordChange::is_first_attempt);
+        if is_rejected && self.password.is_empty() {
+            return false;
+        }
+
+        // `NotApplied` discards a first attempt. While a rotation is due, `Unknown` makes the next
+        // attempt back off instead.
+        let recorded = if is_rejected && self.needs_rotation(now) {
+            RotationOutcome::Unknown
+        } else {
+            outcome
+        };
+        PasswordChange::record_outcome(&mut self.change, &mut self.password, recorded, now);
+
+        if outcome == RotationOutcome::Changed {
+            self.last_rotation_ms = now.get();
+            self.last_error.clear();
+        }
+
+        // The database may have rejected this particular password, so the next attempt generates a
+        // new one.
+        if let Some(change) = self.change.as_mut().filter(|_| is_rejected) {
+            change.new_password.clear();
+        }
+
+        if !self.is_pending() {
+            self.pending_since_ms = 0;
+        }
+
+        true
+    }
+
+    /// Stores the cause of a failure, and returns whether the record changed. Drivers remove
+    /// passwords from their errors.
+    pub fn set_error(&mut self, scope: &Scope<'_>, error: &str) -> bool {
+        let error = &error[..error.floor_char_boundary(ROTATION_ERROR_BYTES_MAX)];
+        if self.last_error == error || !is_at_least(scope.context.view, ClusterVersion::V9) {
+            return false;
+        }
+
+        error.clone_into(&mut self.last_error);
+        true
+    }
+
+    /// Returns what will happen to the password without another request.
+    pub fn status(&self, now: UnixMillis) -> RotationStatus {
+        if self.is_pending() {
+            RotationStatus::Pending
+        } else if self.needs_rotation(now) {
+            RotationStatus::Due
+        } else {
+            RotationStatus::Idle
+        }
+    }
+}

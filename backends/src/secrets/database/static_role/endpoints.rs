@@ -1,0 +1,209 @@
+//! The endpoints of static roles.
+
+use serde_json::{Value, json};
+use tenure_core::{request_error::RequestError, state::SecretOperation, types::UnixMillis};
+
+use super::StaticRole;
+use crate::{
+    backend::Reply,
+    database::{DatabaseCall, DatabaseOperation},
+    declare::Declared,
+    errors::NOT_FOUND,
+    fields::Field,
+    follow_up::FollowUp,
+    join::joined,
+    json::time,
+    limits::STATIC_ROLE_PERIOD_SECONDS_MIN,
+    request::{Request, Scope},
+    secrets::database::{
+        change::rotation_pending_error, connection::Connection, credential_config, role::Role,
+        unsupported,
+    },
+};
+
+pub const FIELDS: &[Field] = joined!(Field, &[StaticRole::FIELDS, unsupported::IN_STATIC_ROLE]);
+pub const READ_FIELDS: &[Field] = &[unsupported::READ_SNAPSHOT];
+
+const MAY_BE_REPLACED: &str = "A rotation has not completed, so the database may already reject \
+    this password. Read it again shortly.";
+
+pub fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
+    Ok(scope.get::<StaticRole>(scope.segment("name"))?.is_some())
+}
+
+pub fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    request.list::<StaticRole>()
+}
+
+pub fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    unsupported::reject(request, READ_FIELDS)?;
+    let role = request
+        .get::<StaticRole>(request.segment("name"))?
+        .ok_or(NOT_FOUND)?;
+
+    let mut data = role.to_json();
+    add_status(&role, request.context.now, &mut data);
+    Ok(Reply::json(data.to_string()))
+}
+
+/// Adds the state of the role's rotations to a response. Values that do not apply are left out.
+fn add_status(role: &StaticRole, now: UnixMillis, data: &mut Value) {
+    if role.last_rotation_ms > 0 {
+        data["last_vault_rotation"] = time(UnixMillis::new(role.last_rotation_ms)).into();
+    }
+    if let Some(next) = role.next_rotation() {
+        data["next_vault_rotation"] = time(next).into();
+    }
+    if let Some(since) = role.overdue_since(now) {
+        data["rotation_overdue_since"] = time(since).into();
+    }
+    if role.is_pending() {
+        data["rotation_pending"] = true.into();
+    }
+    if !role.last_error.is_empty() {
+        data["last_rotation_error"] = role.last_error.as_str().into();
+    }
+}
+
+pub fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    unsupported::reject(request, FIELDS)?;
+    let name = request.segment("name");
+    if request.get::<Role>(name)?.is_some() {
+        return Err(RequestError::invalid(
+            "a dynamic role with this name already exists",
+        ));
+    }
+
+    let found = request.get::<StaticRole>(name)?;
+    let is_new = found.is_none();
+    let mut role = found.unwrap_or_else(StaticRole::with_defaults);
+    let old_connection = role.db_name.clone();
+    let old_user = role.username.clone();
+    role.update(request)?;
+
+    for (field, old, new) in [
+        (StaticRole::FIELD.db_name, old_connection, &role.db_name),
+        (StaticRole::FIELD.username, old_user, &role.username),
+    ] {
+        if new.is_empty() {
+            return Err(RequestError::argument(field.name, "this field is required"));
+        }
+        if !is_new && old != *new {
+            return Err(RequestError::argument(field.name, "cannot be changed"));
+        }
+    }
+    if role.rotation_period < STATIC_ROLE_PERIOD_SECONDS_MIN {
+        let problem = format!("must be at least {STATIC_ROLE_PERIOD_SECONDS_MIN} seconds");
+        return Err(RequestError::argument(
+            StaticRole::FIELD.rotation_period.name,
+            problem,
+        ));
+    }
+
+    let mut reply = Reply::default();
+    if is_new {
+        reply = change_password(request, name, role)?;
+    } else {
+        request.put(name, &role)?;
+    }
+
+    let config = StaticRole::FIELD.password_policy;
+    reply
+        .warnings
+        .extend(credential_config::warning(request, &config)?);
+    Ok(reply)
+}
+
+pub fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let name = request.segment("name");
+    let role = request.get::<StaticRole>(name)?;
+    let now = request.context.now;
+    let has_password = role.as_ref().is_some_and(|role| role.last_rotation_ms > 0);
+    let change = role.and_then(|role| role.change);
+    // An attempt in flight may still change the user's password. Deleting the role now would lose
+    // the new password and invalidate the last one that clients could read.
+    if change.is_some_and(|change| change.is_in_flight(now)) {
+        return Err(rotation_pending_error());
+    }
+    if has_password {
+        let scope = request.scope;
+        scope.record_change(&mut request.txn, name, SecretOperation::Remove, &[], 0)?;
+    }
+    request.delete::<StaticRole>(name);
+    Ok(Reply::default())
+}
+
+/// Returns a static role's password and the time until its next rotation.
+pub fn credentials(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    unsupported::reject(request, READ_FIELDS)?;
+    let name = request.segment("name");
+    let role = request
+        .get::<StaticRole>(name)?
+        .ok_or_else(unknown_role_error)?;
+    Connection::load(request, &role.db_name)?.check_role(name)?;
+    if role.password.is_empty() {
+        return Err(rotation_pending_error());
+    }
+
+    let mut data = json!({
+        "username": role.username,
+        "password": role.password,
+        "rotation_period": role.rotation_period,
+        "last_vault_rotation": time(UnixMillis::new(role.last_rotation_ms)),
+    });
+    if role.is_pending() {
+        data["ttl"] = 0.into();
+    } else if let Some(next) = role.next_rotation() {
+        data["ttl"] = next.remaining(request.context.now).as_seconds().into();
+    }
+
+    let mut reply = Reply::json(data.to_string());
+    if role.is_pending() {
+        reply.warnings.push(MAY_BE_REPLACED.to_owned());
+    }
+    Ok(reply)
+}
+
+/// Rotates a static role's password immediately.
+pub fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let name = request.segment("name");
+    let role = request
+        .get::<StaticRole>(name)?
+        .ok_or_else(unknown_role_error)?;
+    change_password(request, name, role)
+}
+
+fn unknown_role_error() -> RequestError {
+    RequestError::invalid("unknown static role")
+}
+
+fn change_password(
+    request: &mut Request<'_>,
+    name: &str,
+    mut role: StaticRole,
+) -> Result<Reply, RequestError> {
+    let connection = Connection::load(request, &role.db_name)?;
+    connection.check_role(name)?;
+
+    let now = request.context.now;
+    let status = role.status(now);
+    let change = role.change.as_ref();
+    if change.is_some_and(|change| change.is_in_flight(now)) {
+        let message = format!("a password rotation is in progress; {status}");
+        return Err(rotation_pending_error().with_message(message));
+    }
+
+    let login = DatabaseCall {
+        server: connection.server(request, &role.db_name),
+        operation: DatabaseOperation::LogIn,
+    };
+    if let Err(error) = request.call_database(login)?.check() {
+        let message = format!("{}; {status}", error.message);
+        return Err(error.with_message(message));
+    }
+
+    let rotation = role.begin(&request.scope, name, &connection, request.random)?;
+    request.put(name, &role)?;
+    request.follow_up(FollowUp::Rotate(Box::new(rotation)));
+    Ok(Reply::default())
+}
