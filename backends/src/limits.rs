@@ -104,6 +104,8 @@ pub const STATIC_ROLE_PERIOD_SECONDS_MIN: u64 = 5;
 pub const ROTATION_RETRY_MS_MIN: u64 = 10_000;
 /// Maximum backoff after a failed password rotation.
 pub const ROTATION_RETRY_MS_MAX: u64 = 600_000;
+/// Maximum length of a password that a static role adopts.
+pub const ADOPTED_PASSWORD_BYTES_MAX: usize = 4_096;
 /// Maximum length of the error that is stored with a static role. A longer one is truncated.
 pub const ROTATION_ERROR_BYTES_MAX: usize = 1_024;
 /// A static role whose rotation is this late is reported as a problem.

@@ -95,7 +95,11 @@ pub(crate) fn for_changes(
             )
         }));
 
+        let is_adopted = resource
+            .adopts_if
+            .is_some_and(|field| change.after.contains_key(field));
         let effect = match (&change.before, &change.object) {
+            (None, _) if is_adopted => None,
             (None, _) => resource.on_create,
             (_, None) if is_mount => {
                 Some("its contents are deleted, and its leases and tokens revoked")
@@ -115,7 +119,7 @@ pub(crate) fn for_changes(
                 Some("the upgrade to kv version 2 changes the paths that clients and policies use")
             }
             _ if is_moved => Some("its password is sent to the new address"),
-            _ if is_resent => Some("its stored secrets are overwritten, even if they were rotated"),
+            _ if is_resent => Some(resource.on_resend),
             _ if callers.contains(&address.key()) => Some("the caller's own access depends on it"),
             _ => resource.on_update,
         };

@@ -93,6 +93,10 @@ pub struct Resource {
     pub absent_error: Option<&'static str>,
     /// The side effect of creating the object.
     pub on_create: Option<&'static str>,
+    /// The boolean field with which creating the object has no side effect.
+    pub adopts_if: Option<&'static str>,
+    /// The side effect of sending an existing object's secrets again.
+    pub on_resend: &'static str,
     /// The side effect of updating the object.
     pub on_update: Option<&'static str>,
 }
@@ -124,6 +128,8 @@ impl Resource {
             normalize: Some,
             absent_error: None,
             on_create: None,
+            adopts_if: None,
+            on_resend: "its stored secrets are overwritten, even if they were rotated",
             on_update: None,
         }
     }

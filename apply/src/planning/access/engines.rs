@@ -16,7 +16,7 @@ use crate::{
 /// The fields that do not decide what a caller gets, separated by white space.
 const HARMLESS: &str = "description listing_visibility force_no_cache seal_wrap local \
     external_entropy_access max_open_connections max_idle_connections max_connection_lifetime \
-    verify_connection max_retries auto_rotate_period cas_required";
+    verify_connection max_retries auto_rotate_period cas_required skip_import_rotation";
 /// The fields that are harmless if they become shorter.
 const LIFETIMES: [&str; 7] = [
     "ttl",

@@ -61,13 +61,6 @@ fn unsupported_fields_are_rejected_unless_they_have_the_default_value() {
         (&static_role, "rotation_window", json!("1h"), json!(0)),
         (
             &static_role,
-            "skip_import_rotation",
-            json!(true),
-            json!(false),
-        ),
-        (&static_role, "password", json!("current"), json!("")),
-        (
-            &static_role,
             "self_managed_password",
             json!("current"),
             json!(null),

@@ -101,6 +101,9 @@ const CONFIGURATION: Configuration = Configuration {
             holds_key: true,
             fixed: &["db_name", "username"],
             references: &[("db_name", "config")],
+            secrets: Some(&[("password", "skip_import_rotation")]),
+            on_resend: "its password is replaced, unless Tenure has rotated it",
+            adopts_if: Some("skip_import_rotation"),
             on_create: Some(
                 "the database user's password is rotated at once, so its current password stops working",
             ),
@@ -200,7 +203,7 @@ const ENDPOINTS: &[Endpoint] = &[
             "static-roles/{name}",
             static_role::write,
             "Create or update a static role for an existing user. Its password is \
-             rotated on creation, and then periodically.",
+             rotated on creation, unless the role adopts it. Omitted fields keep their values.",
         )
     },
     Endpoint::new(

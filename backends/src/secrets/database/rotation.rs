@@ -261,7 +261,7 @@ pub(super) fn finish_attempt(
     }
 
     if outcome == RotationOutcome::Changed {
-        super::watch::record_rotation(scope, &mut txn, name)?;
+        super::watch::record_password(scope, &mut txn, name, &role)?;
     }
     if let Some(error) = error {
         role.set_error(scope, error);

@@ -9,8 +9,7 @@ use crate::{
 };
 
 const ROOT_ROTATION: &str = "Not supported: automatic root rotation. Call rotate-root instead.";
-const SKIP_ROTATION: &str =
-    "Not supported: a static role's password is always rotated when the role is created.";
+const SKIP_ROTATION: &str = "Not supported: a default for static roles. Set skip_import_rotation and password on each role.";
 const SELF_MANAGED: &str = "Not supported: static roles are rotated by the connection's user, which needs no current password.";
 const CLOUD_LOGIN: &str = "Not supported: Tenure logs in with a password or a client certificate.";
 const SCHEDULE: &str = "Not supported: rotation schedules. Use rotation_period instead.";
@@ -38,8 +37,6 @@ pub(super) const IN_CONNECTION: &[Field] = &[
 pub(super) const IN_STATIC_ROLE: &[Field] = &[
     Field::new("rotation_schedule", FieldKind::Text, SCHEDULE),
     Field::new("rotation_window", FieldKind::Duration, SCHEDULE),
-    Field::new("skip_import_rotation", FieldKind::Bool, SKIP_ROTATION),
-    Field::new("password", FieldKind::Text, SELF_MANAGED).secret(),
     Field::new("self_managed_password", FieldKind::Text, SELF_MANAGED).secret(),
 ];
 

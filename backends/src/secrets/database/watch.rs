@@ -22,7 +22,7 @@ pub(super) static WATCH: WatchSupport = WatchSupport {
 
 fn latest(scope: &Scope<'_>) -> Result<Option<LatestVersion>, RequestError> {
     let role = scope.get::<StaticRole>(scope.segment("path"))?;
-    // A role has no password until its first rotation.
+    // A role has no password until it adopts one or completes a rotation.
     let rotated = role.map(|role| role.last_rotation_ms).filter(|at| *at > 0);
     Ok(rotated.map(|version| LatestVersion {
         version,
@@ -30,12 +30,13 @@ fn latest(scope: &Scope<'_>) -> Result<Option<LatestVersion>, RequestError> {
     }))
 }
 
-/// Records that a role's new password takes effect now.
-pub(super) fn record_rotation(
+/// Records that a role serves a new password.
+pub(super) fn record_password(
     scope: &Scope<'_>,
     txn: &mut Txn,
     name: &str,
+    role: &StaticRole,
 ) -> Result<(), RequestError> {
-    let version = scope.context.now.get();
+    let version = role.last_rotation_ms;
     scope.record_change(txn, name, SecretOperation::Write, &[version], version)
 }

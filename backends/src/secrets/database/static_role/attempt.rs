@@ -20,6 +20,24 @@ use crate::{
 };
 
 impl StaticRole {
+    /// Checks that the connection may manage the role's user.
+    pub(super) fn check_connection(
+        &self,
+        name: &str,
+        connection: &Connection,
+    ) -> Result<(), RequestError> {
+        connection.check_role(name)?;
+
+        let field = Self::FIELD.username;
+        if self.username == connection.username {
+            let problem = "is the connection's own user; use rotate-root to change its password";
+            return Err(RequestError::argument(field.name, problem));
+        }
+
+        let checked = connection.plugin().check_username(&self.username);
+        checked.map_err(|problem| RequestError::argument(field.name, problem))
+    }
+
     /// Starts a rotation of the password.
     pub fn begin(
         &mut self,
@@ -30,11 +48,7 @@ impl StaticRole {
     ) -> Result<Rotation, RequestError> {
         // Check on every rotation, because the connection's allowed roles and user may have
         // changed.
-        connection.check_role(name)?;
-        if self.username == connection.username {
-            let problem = "is the connection's own user; use rotate-root to change its password";
-            return Err(RequestError::argument(Self::FIELD.username.name, problem));
-        }
+        self.check_connection(name, connection)?;
 
         let now = scope.context.now;
         if !self.is_pending() && is_at_least(scope.context.view, ClusterVersion::V9) {
@@ -83,7 +97,8 @@ impl StaticRole {
         PasswordChange::record_outcome(&mut self.change, &mut self.password, recorded, now);
 
         if outcome == RotationOutcome::Changed {
-            self.last_rotation_ms = now.get();
+            self.set_changed(now);
+            self.is_adopted = false;
             self.last_error.clear();
         }
 

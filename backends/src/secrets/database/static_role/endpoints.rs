@@ -13,7 +13,6 @@ use crate::{
     follow_up::FollowUp,
     join::joined,
     json::time,
-    limits::STATIC_ROLE_PERIOD_SECONDS_MIN,
     request::{Request, Scope},
     secrets::database::{
         change::rotation_pending_error, connection::Connection, credential_config, role::Role,
@@ -26,6 +25,7 @@ pub const READ_FIELDS: &[Field] = &[unsupported::READ_SNAPSHOT];
 
 const MAY_BE_REPLACED: &str = "A rotation has not completed, so the database may already reject \
     this password. Read it again shortly.";
+const ROTATES_NOW: &str = "A rotation is due, so the password changes now.";
 
 pub fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
     Ok(scope.get::<StaticRole>(scope.segment("name"))?.is_some())
@@ -57,6 +57,9 @@ fn add_status(role: &StaticRole, now: UnixMillis, data: &mut Value) {
     if let Some(since) = role.overdue_since(now) {
         data["rotation_overdue_since"] = time(since).into();
     }
+    if role.has_adopted_password() {
+        data["password_adopted"] = true.into();
+    }
     if role.is_pending() {
         data["rotation_pending"] = true.into();
     }
@@ -79,6 +82,7 @@ pub fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut role = found.unwrap_or_else(StaticRole::with_defaults);
     let old_connection = role.db_name.clone();
     let old_user = role.username.clone();
+    let had_period = role.rotation_period > 0 && !role.disable_automated_rotation;
     role.update(request)?;
 
     for (field, old, new) in [
@@ -92,26 +96,24 @@ pub fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             return Err(RequestError::argument(field.name, "cannot be changed"));
         }
     }
-    if role.rotation_period < STATIC_ROLE_PERIOD_SECONDS_MIN {
-        let problem = format!("must be at least {STATIC_ROLE_PERIOD_SECONDS_MIN} seconds");
-        return Err(RequestError::argument(
-            StaticRole::FIELD.rotation_period.name,
-            problem,
-        ));
-    }
-
-    let mut reply = Reply::default();
-    if is_new {
-        reply = change_password(request, name, role)?;
-    } else {
-        request.put(name, &role)?;
-    }
+    role.check_timing()?;
 
     let config = StaticRole::FIELD.password_policy;
-    reply
-        .warnings
-        .extend(credential_config::warning(request, &config)?);
-    Ok(reply)
+    let mut warnings = Vec::from_iter(credential_config::warning(request, &config)?);
+    warnings.extend(role.adopt(request, name, is_new)?);
+    if !had_period && role.needs_rotation(request.context.now) {
+        warnings.push(ROTATES_NOW.to_owned());
+    }
+
+    if is_new && !role.is_adopted {
+        start_rotation(request, name, &mut role)?;
+    }
+    request.put(name, &role)?;
+
+    Ok(Reply {
+        warnings,
+        ..Reply::default()
+    })
 }
 
 pub fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -133,7 +135,7 @@ pub fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     Ok(Reply::default())
 }
 
-/// Returns a static role's password and the time until its next rotation.
+/// Returns a static role's password and the time until its next rotation, if one is planned.
 pub fn credentials(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     unsupported::reject(request, READ_FIELDS)?;
     let name = request.segment("name");
@@ -148,9 +150,12 @@ pub fn credentials(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut data = json!({
         "username": role.username,
         "password": role.password,
-        "rotation_period": role.rotation_period,
         "last_vault_rotation": time(UnixMillis::new(role.last_rotation_ms)),
     });
+    if role.rotation_period > 0 {
+        data["rotation_period"] = role.rotation_period.into();
+    }
+
     if role.is_pending() {
         data["ttl"] = 0.into();
     } else if let Some(next) = role.next_rotation() {
@@ -167,21 +172,26 @@ pub fn credentials(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 /// Rotates a static role's password immediately.
 pub fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
-    let role = request
+    let mut role = request
         .get::<StaticRole>(name)?
         .ok_or_else(unknown_role_error)?;
-    change_password(request, name, role)
+
+    start_rotation(request, name, &mut role)?;
+    request.put(name, &role)?;
+
+    Ok(Reply::default())
 }
 
 fn unknown_role_error() -> RequestError {
     RequestError::invalid("unknown static role")
 }
 
-fn change_password(
+/// Starts a rotation, which runs after the caller has stored the role.
+fn start_rotation(
     request: &mut Request<'_>,
     name: &str,
-    mut role: StaticRole,
-) -> Result<Reply, RequestError> {
+    role: &mut StaticRole,
+) -> Result<(), RequestError> {
     let connection = Connection::load(request, &role.db_name)?;
     connection.check_role(name)?;
 
@@ -203,7 +213,6 @@ fn change_password(
     }
 
     let rotation = role.begin(&request.scope, name, &connection, request.random)?;
-    request.put(name, &role)?;
     request.follow_up(FollowUp::Rotate(Box::new(rotation)));
-    Ok(Reply::default())
+    Ok(())
 }

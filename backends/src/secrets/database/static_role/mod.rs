@@ -1,11 +1,14 @@
 //! Static roles: existing database users whose passwords Tenure stores and rotates.
 
+mod adoption;
 mod attempt;
 mod endpoints;
 mod timing;
 
 #[cfg(test)]
 mod tests;
+
+use tenure_core::types::{ClusterVersion, UnixMillis};
 
 pub(super) use self::endpoints::{
     FIELDS, READ_FIELDS, credentials, delete, exists, list, read, rotate, write,
@@ -29,7 +32,14 @@ record! {
         username: String = Text, parse(unless_empty);
         /// Interval between password rotations. Must be at least 5 seconds.
         #[prost(uint64, tag = 4)]
-        rotation_period: u64 = Duration;
+        rotation_period: u64 = Duration, omit_if_empty();
+        /// Whether the password is rotated only on request. No period is then required.
+        #[prost(bool, tag = 11)]
+        disable_automated_rotation: bool = Bool.since(ClusterVersion::V9), omit_if_empty();
+        /// Whether a new role adopts the user's current password instead of rotating it. Requires
+        /// `password`, and has no effect on an existing role.
+        #[prost(bool, tag = 12)]
+        skip_import_rotation: bool = Bool.since(ClusterVersion::V9), omit_if_empty();
         /// Statements that set the password, with the placeholders {{name}} and {{password}}.
         /// Defaults to ALTER ROLE or ALTER USER.
         #[prost(string, repeated, tag = 3)]
@@ -41,14 +51,17 @@ record! {
             Map.named("credential_config"), parse(parse_policy), show(show_policy), omit_if_empty();
     }
     inputs {
+        /// The user's current password, for `skip_import_rotation`. It is not verified. It can be
+        /// corrected until Tenure first rotates it, and is ignored afterwards.
+        password = Text.secret().write_only().ignored_if_empty().since(ClusterVersion::V9);
         /// Type of credential. Only "password" is supported.
         credential_type = Choice(&["password"]).default(r#""password""#);
     }
     internal {
-        /// Empty until the first rotation completes.
+        /// The served password. Empty until it is adopted or the first rotation completes.
         #[prost(string, tag = 5)]
         password: String;
-        /// The time of the last rotation.
+        /// When the password was rotated or adopted. It is also the version that watchers see.
         #[prost(uint64, tag = 6)]
         pub last_rotation_ms: u64;
         #[prost(message, optional, tag = 7)]
@@ -59,6 +72,9 @@ record! {
         /// When the unfinished rotation began, or 0. Stored from cluster version 9.
         #[prost(uint64, tag = 10)]
         pending_since_ms: u64;
+        /// Whether the password was adopted, and no rotation has completed since.
+        #[prost(bool, tag = 13)]
+        is_adopted: bool;
     }
     respond = credential_config::add_type;
 }
@@ -73,6 +89,12 @@ impl Record for StaticRole {
 }
 
 impl StaticRole {
+    /// Records that the served password changed. The time always increases, so that watchers see a
+    /// new version.
+    fn set_changed(&mut self, now: UnixMillis) {
+        self.last_rotation_ms = now.get().max(self.last_rotation_ms.saturating_add(1));
+    }
+
     /// Returns whether an attempt is running, or an earlier one may have set a password that is not
     /// served yet.
     fn is_pending(&self) -> bool {

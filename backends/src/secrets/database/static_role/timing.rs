@@ -1,16 +1,32 @@
 //! Decides when a static role's password is rotated.
 
-use tenure_core::types::UnixMillis;
+use tenure_core::{request_error::RequestError, types::UnixMillis};
 
 use super::StaticRole;
+use crate::limits::STATIC_ROLE_PERIOD_SECONDS_MIN;
 
 impl StaticRole {
+    /// Validates the settings that decide when the password is rotated.
+    pub(super) fn check_timing(&self) -> Result<(), RequestError> {
+        let is_manual = self.disable_automated_rotation && self.rotation_period == 0;
+        if !is_manual && self.rotation_period < STATIC_ROLE_PERIOD_SECONDS_MIN {
+            let problem = format!("must be at least {STATIC_ROLE_PERIOD_SECONDS_MIN} seconds");
+            return Err(RequestError::argument(
+                Self::FIELD.rotation_period.name,
+                problem,
+            ));
+        }
+
+        Ok(())
+    }
+
     /// Returns when the next automatic rotation starts. The time is in the past if it is due.
     pub(super) fn next_rotation(&self) -> Option<UnixMillis> {
         let period_ms = self.rotation_period.saturating_mul(1_000);
         let last = UnixMillis::new(self.last_rotation_ms);
 
-        (!self.password.is_empty()).then(|| last.saturating_add_ms(period_ms))
+        let is_planned = !self.password.is_empty() && !self.disable_automated_rotation;
+        is_planned.then(|| last.saturating_add_ms(period_ms))
     }
 
     /// Returns whether the settings call for a rotation now.

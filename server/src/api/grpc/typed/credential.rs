@@ -69,8 +69,8 @@ impl TypedCall for v1::GetStaticCredentialRequest {
                 username: data.text("username")?,
                 password: data.text("password")?,
                 last_rotation_time: data.time("last_vault_rotation")?,
-                rotation_period: Some(data.seconds("rotation_period")?),
-                ttl: Some(data.seconds("ttl")?),
+                rotation_period: data.seconds("rotation_period")?,
+                ttl: data.seconds("ttl")?,
             }),
             warnings: response.warnings,
         })

@@ -112,12 +112,10 @@ impl<'a> ResponseData<'a> {
         })
     }
 
-    /// Returns a number of seconds.
-    pub fn seconds(&self, name: &str) -> Result<Duration, Error> {
-        Ok(Duration {
-            seconds: self.value(name)?,
-            nanos: 0,
-        })
+    /// Returns a number of seconds, or `None` if the field is absent.
+    pub fn seconds(&self, name: &str) -> Result<Option<Duration>, Error> {
+        let seconds = self.read(name, |text| text.parse().ok().map(Some))?;
+        Ok(seconds.map(|seconds| Duration { seconds, nanos: 0 }))
     }
 
     /// Returns a nested object.

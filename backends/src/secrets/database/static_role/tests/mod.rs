@@ -1,5 +1,6 @@
 //! Tests of static roles. No database is involved: each test reports the outcome of an attempt.
 
+mod adoption;
 mod failures;
 
 use serde_json::{Value, json};
@@ -58,6 +59,27 @@ impl Fixture {
 
         self.cluster
             .request(ROLE, TestRequest::Write(fields.to_string().as_bytes()))
+    }
+
+    /// Checks that a write is rejected with an error that starts with `expected`, and changes nothing.
+    #[track_caller]
+    fn assert_rejects(&mut self, fields: Value, expected: &str) {
+        let before = self.cluster.store.records().clone();
+
+        let error = self.write(fields).err().unwrap().to_string();
+
+        assert!(error.starts_with(expected), "{error}");
+        assert!(*self.cluster.store.records() == before, "{error}");
+    }
+
+    /// Checks that a write needs cluster version 9.
+    #[track_caller]
+    fn assert_too_new(&mut self, fields: Value) {
+        self.cluster.store.set_cluster_version(ClusterVersion::V8);
+
+        let error = self.write(fields).err().unwrap().to_string();
+
+        assert!(error.contains("cluster version 9"), "{error}");
     }
 
     fn read(&mut self) -> Value {
