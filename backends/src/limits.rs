@@ -104,6 +104,10 @@ pub const STATIC_ROLE_PERIOD_SECONDS_MIN: u64 = 5;
 pub const ROTATION_RETRY_MS_MIN: u64 = 10_000;
 /// Maximum backoff after a failed password rotation.
 pub const ROTATION_RETRY_MS_MAX: u64 = 600_000;
+/// Maximum length of a static role's rotation schedule.
+pub const ROTATION_SCHEDULE_BYTES_MAX: usize = 256;
+/// Minimum rotation window of a static role. Matches Vault.
+pub const ROTATION_WINDOW_SECONDS_MIN: u64 = 3_600;
 /// Maximum length of a password that a static role adopts.
 pub const ADOPTED_PASSWORD_BYTES_MAX: usize = 4_096;
 /// Maximum length of the error that is stored with a static role. A longer one is truncated.

@@ -54,13 +54,6 @@ fn unsupported_fields_are_rejected_unless_they_have_the_default_value() {
         ),
         (
             &static_role,
-            "rotation_schedule",
-            json!("0 * * * *"),
-            json!(""),
-        ),
-        (&static_role, "rotation_window", json!("1h"), json!(0)),
-        (
-            &static_role,
             "self_managed_password",
             json!("current"),
             json!(null),

@@ -357,10 +357,6 @@ fn static_role_stores_and_rotates_password() {
         (json!({"db_name": ""}), "db_name"),
         (json!({"username": ""}), "username"),
         (json!({"rotation_period": 4}), "rotation_period"),
-        (
-            json!({"rotation_schedule": "0 * * * *"}),
-            "rotation_schedule",
-        ),
     ] {
         let mut role = role.clone();
         role.as_object_mut()

@@ -12,7 +12,6 @@ const ROOT_ROTATION: &str = "Not supported: automatic root rotation. Call rotate
 const SKIP_ROTATION: &str = "Not supported: a default for static roles. Set skip_import_rotation and password on each role.";
 const SELF_MANAGED: &str = "Not supported: static roles are rotated by the connection's user, which needs no current password.";
 const CLOUD_LOGIN: &str = "Not supported: Tenure logs in with a password or a client certificate.";
-const SCHEDULE: &str = "Not supported: rotation schedules. Use rotation_period instead.";
 
 pub(super) const IN_CONNECTION: &[Field] = &[
     Field::new("rotation_period", FieldKind::Duration, ROOT_ROTATION),
@@ -34,11 +33,8 @@ pub(super) const IN_CONNECTION: &[Field] = &[
     Field::new("service_account_json", FieldKind::Text, CLOUD_LOGIN).secret(),
 ];
 
-pub(super) const IN_STATIC_ROLE: &[Field] = &[
-    Field::new("rotation_schedule", FieldKind::Text, SCHEDULE),
-    Field::new("rotation_window", FieldKind::Duration, SCHEDULE),
-    Field::new("self_managed_password", FieldKind::Text, SELF_MANAGED).secret(),
-];
+pub(super) const IN_STATIC_ROLE: &[Field] =
+    &[Field::new("self_managed_password", FieldKind::Text, SELF_MANAGED).secret()];
 
 pub(super) const READ_SNAPSHOT: Field = Field::new(
     "read_snapshot_id",

@@ -51,7 +51,7 @@ fn add_status(role: &StaticRole, now: UnixMillis, data: &mut Value) {
     if role.last_rotation_ms > 0 {
         data["last_vault_rotation"] = time(UnixMillis::new(role.last_rotation_ms)).into();
     }
-    if let Some(next) = role.next_rotation() {
+    if let Some(next) = role.next_rotation(now) {
         data["next_vault_rotation"] = time(next).into();
     }
     if let Some(since) = role.overdue_since(now) {
@@ -83,7 +83,8 @@ pub fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let old_connection = role.db_name.clone();
     let old_user = role.username.clone();
     let had_period = role.rotation_period > 0 && !role.disable_automated_rotation;
-    role.update(request)?;
+    let was_due = role.needs_rotation(request.context.now);
+    role.update_settings(request)?;
 
     for (field, old, new) in [
         (StaticRole::FIELD.db_name, old_connection, &role.db_name),
@@ -101,7 +102,7 @@ pub fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let config = StaticRole::FIELD.password_policy;
     let mut warnings = Vec::from_iter(credential_config::warning(request, &config)?);
     warnings.extend(role.adopt(request, name, is_new)?);
-    if !had_period && role.needs_rotation(request.context.now) {
+    if !had_period && !was_due && role.needs_rotation(request.context.now) {
         warnings.push(ROTATES_NOW.to_owned());
     }
 
@@ -155,10 +156,16 @@ pub fn credentials(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if role.rotation_period > 0 {
         data["rotation_period"] = role.rotation_period.into();
     }
+    if !role.rotation_schedule.is_empty() {
+        data["rotation_schedule"] = role.rotation_schedule.as_str().into();
+    }
+    if role.rotation_window > 0 {
+        data["rotation_window"] = role.rotation_window.into();
+    }
 
     if role.is_pending() {
         data["ttl"] = 0.into();
-    } else if let Some(next) = role.next_rotation() {
+    } else if let Some(next) = role.next_rotation(request.context.now) {
         data["ttl"] = next.remaining(request.context.now).as_seconds().into();
     }
 

@@ -3,6 +3,7 @@
 mod adoption;
 mod attempt;
 mod endpoints;
+mod schedule;
 mod timing;
 
 #[cfg(test)]
@@ -30,10 +31,19 @@ record! {
         /// changed later.
         #[prost(string, tag = 2)]
         username: String = Text, parse(unless_empty);
-        /// Interval between password rotations. Must be at least 5 seconds.
+        /// Interval between password rotations. Must be at least 5 seconds. Replaces
+        /// `rotation_schedule`.
         #[prost(uint64, tag = 4)]
         rotation_period: u64 = Duration, omit_if_empty();
-        /// Whether the password is rotated only on request. No period is then required.
+        /// Times of the rotations, as five cron fields in UTC, such as "30 3 * * SUN". Replaces
+        /// `rotation_period`.
+        #[prost(string, tag = 14)]
+        rotation_schedule: String = Text.since(ClusterVersion::V9), check(schedule::check), omit_if_empty();
+        /// How late a rotation of the schedule may start. A later one waits for the next
+        /// occurrence. Must be at least one hour, or 0 for no limit.
+        #[prost(uint64, tag = 15)]
+        rotation_window: u64 = Duration.since(ClusterVersion::V9), omit_if_empty();
+        /// Whether the password is rotated only on request. No period or schedule is then required.
         #[prost(bool, tag = 11)]
         disable_automated_rotation: bool = Bool.since(ClusterVersion::V9), omit_if_empty();
         /// Whether a new role adopts the user's current password instead of rotating it. Requires
@@ -75,6 +85,11 @@ record! {
         /// Whether the password was adopted, and no rotation has completed since.
         #[prost(bool, tag = 13)]
         is_adopted: bool;
+        /// The first occurrence of the schedule since the password or the schedule changed, or
+        /// rotation was enabled. 0 without a schedule. Storing it saves the scan for due roles from
+        /// parsing every schedule.
+        #[prost(uint64, tag = 16)]
+        scheduled_ms: u64;
     }
     respond = credential_config::add_type;
 }
@@ -93,6 +108,7 @@ impl StaticRole {
     /// new version.
     fn set_changed(&mut self, now: UnixMillis) {
         self.last_rotation_ms = now.get().max(self.last_rotation_ms.saturating_add(1));
+        self.restart_schedule(now);
     }
 
     /// Returns whether an attempt is running, or an earlier one may have set a password that is not

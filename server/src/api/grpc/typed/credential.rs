@@ -71,6 +71,8 @@ impl TypedCall for v1::GetStaticCredentialRequest {
                 last_rotation_time: data.time("last_vault_rotation")?,
                 rotation_period: data.seconds("rotation_period")?,
                 ttl: data.seconds("ttl")?,
+                rotation_schedule: data.text("rotation_schedule")?,
+                rotation_window: data.seconds("rotation_window")?,
             }),
             warnings: response.warnings,
         })

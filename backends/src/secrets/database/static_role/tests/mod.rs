@@ -2,12 +2,13 @@
 
 mod adoption;
 mod failures;
+mod schedules;
 
 use serde_json::{Value, json};
 use tenure_core::{
     request_error::RequestError,
     state::Mounts,
-    types::{ClusterVersion, limits::CREDENTIAL_ISSUE_MS_MAX},
+    types::{ClusterVersion, UnixMillis, limits::CREDENTIAL_ISSUE_MS_MAX},
 };
 
 use crate::{
@@ -30,9 +31,11 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// Creates the cluster without the role.
+    /// Creates the cluster without the role, at midnight.
     fn empty() -> Self {
-        let cluster = database_cluster();
+        let mut cluster = database_cluster();
+        cluster.now = UnixMillis::new(cluster.now.get().next_multiple_of(24 * HOUR * 1_000));
+
         let target = RotationTarget {
             mount: cluster.rows::<Mounts>()[0].value[0].id,
             is_root: false,
