@@ -108,6 +108,9 @@ pub const ROTATION_RETRY_MS_MAX: u64 = 600_000;
 pub const ROTATION_SCHEDULE_BYTES_MAX: usize = 256;
 /// Minimum rotation window of a static role. Matches Vault.
 pub const ROTATION_WINDOW_SECONDS_MIN: u64 = 3_600;
+/// With two users, the time after a rotation before a schedule starts the next one. Clients that
+/// poll every five minutes have switched users by then.
+pub const ALTERNATION_PAUSE_SECONDS: u64 = 600;
 /// Maximum length of a password that a static role adopts.
 pub const ADOPTED_PASSWORD_BYTES_MAX: usize = 4_096;
 /// Maximum length of the error that is stored with a static role. A longer one is truncated.

@@ -210,7 +210,8 @@ fn check_change(object: &Object, field: &Field, before: &Values, after: &Values)
     let name = field.name;
     let is_downgrade = name == "options" && matches!(object.address.kind(), Kind::Mount(_));
     if resource.fixed.contains(&name)
-        || ((resource.one_way.contains(&name) || is_downgrade) && !after.contains_key(name))
+        || (resource.one_way.contains(&name) && before.contains_key(name))
+        || (is_downgrade && !after.contains_key(name))
     {
         let [old, new] =
             [before, after].map(|all| value::format_field(field, &value::get(all, field)));

@@ -159,6 +159,8 @@ pub struct Rotation {
     pub target: RotationTarget,
     /// When the new password was stored.
     pub started_at: UnixMillis,
+    /// The password's status if the outcome of this attempt is never recorded.
+    pub status_if_interrupted: RotationStatus,
     /// The call that sets the new password. If the rotation only has to learn the outcome of an
     /// earlier attempt, the call just logs in.
     pub call: DatabaseCall,
@@ -166,17 +168,6 @@ pub struct Rotation {
     pub probes: Option<PasswordProbes>,
     /// Identifies the idempotency record for the response, if the request has a request ID.
     pub request: Option<PendingRequest>,
-}
-
-impl Rotation {
-    /// Returns the password's status if the outcome of this attempt is never recorded.
-    pub fn status_if_interrupted(&self) -> RotationStatus {
-        if self.target.is_root {
-            RotationStatus::Unverified
-        } else {
-            RotationStatus::Pending
-        }
-    }
 }
 
 /// The settings for logging in to one server with the old and the new password.
@@ -238,6 +229,8 @@ pub enum RotationStatus {
     Due,
     /// A static role's new password may be in effect, and will be set again.
     Pending,
+    /// Like `Pending`, for the user of a static role that is not served.
+    SwitchPending,
     /// A connection's new password may be in effect. It is verified, but not set again.
     Unverified,
 }
@@ -257,6 +250,10 @@ impl fmt::Display for RotationStatus {
             Self::Pending => {
                 "the password may have changed or may still change, because retries continue until \
                  the rotation completes"
+            }
+            Self::SwitchPending => {
+                "the served credential stays valid, and retries continue until the role switches \
+                 users, so the request need not be repeated"
             }
             Self::Unverified => {
                 "the password may have changed, so Tenure stores the old and the new one until a \

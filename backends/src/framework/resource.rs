@@ -57,7 +57,7 @@ pub struct Resource {
     pub deletion_field: Option<&'static str>,
     /// The fields that cannot change after creation.
     pub fixed: FieldNames,
-    /// The boolean fields that cannot be turned off.
+    /// The fields that cannot change once they are true or not empty.
     pub one_way: FieldNames,
     /// The fields whose stored value is kept if a file omits them, because the server chooses it.
     pub computed: FieldNames,

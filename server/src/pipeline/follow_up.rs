@@ -92,7 +92,7 @@ impl Pipeline {
                 }
             }
             FollowUp::Rotate(rotation) => {
-                let status = rotation.status_if_interrupted();
+                let status = rotation.status_if_interrupted;
                 let state = state.clone();
                 let credentials = Arc::clone(credentials);
                 let rotation_task = tokio::spawn(async move {

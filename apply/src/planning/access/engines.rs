@@ -57,7 +57,13 @@ pub(super) fn changed(change: &Change) -> Option<(String, Line)> {
                 causes.push("its write-only fields");
             }
 
-            (!causes.is_empty()).then(|| unknown(&causes.join(", ")))?
+            match causes[..] {
+                [] => return None,
+                ["alternate_username"] => {
+                    Line::new(Effect::Gain, "gives its callers a second database user")
+                }
+                _ => unknown(&causes.join(", ")),
+            }
         }
     };
 

@@ -100,6 +100,7 @@ const CONFIGURATION: Configuration = Configuration {
         Resource {
             holds_key: true,
             fixed: &["db_name", "username"],
+            one_way: &["alternate_username"],
             references: &[("db_name", "config")],
             secrets: Some(&[("password", "skip_import_rotation")]),
             on_resend: "its password is replaced, unless Tenure has rotated it",
@@ -225,7 +226,8 @@ const ENDPOINTS: &[Endpoint] = &[
         Verb::Write,
         "rotate-role/{name}",
         static_role::rotate,
-        "Rotate a static role's password immediately.",
+        "Rotate a static role's password immediately. With two users, the previous credential \
+         works until the next rotation.",
     ),
 ];
 

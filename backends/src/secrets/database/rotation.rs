@@ -90,6 +90,7 @@ fn root_rotation(
             name: name.to_owned(),
         },
         started_at: scope.context.now,
+        status_if_interrupted: RotationStatus::Unverified,
         call: DatabaseCall { server, operation },
         probes,
         request: None,

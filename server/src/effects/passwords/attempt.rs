@@ -157,7 +157,7 @@ async fn record_outcome(
         Ok(txn)
     };
 
-    let unrecorded = |error| with_status(error, rotation.status_if_interrupted());
+    let unrecorded = |error| with_status(error, rotation.status_if_interrupted);
     let committed = commit(state, finish).await;
     committed.map_err(Error::after_commit).map_err(unrecorded)?;
 

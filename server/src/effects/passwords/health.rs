@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 use tenure_backends::limits::ROTATION_OVERDUE_MS;
-use tenure_core::types::MountId;
 use tenure_edge::telemetry::Metrics;
 
-use crate::{monitor::SustainedCondition, problems::Problems, state::State};
+use crate::{monitor::SustainedCondition, problems::Problems};
 
 /// Problem kind: a static role's rotation is overdue.
 const OVERDUE: &str = "password_rotation_overdue";
@@ -58,15 +57,14 @@ impl OverdueReport {
         }
     }
 
-    /// Reports the result of a scan: the mounts that have overdue roles, each with their number.
-    pub(super) fn update(&mut self, state: &State, overdue: &[(MountId, u32)]) {
-        let is_sustained = self.condition.update(!overdue.is_empty());
-        let Some((mount, _)) = overdue.first().filter(|_| is_sustained) else {
-            return self.clear();
-        };
+    /// Records the number of overdue roles that a scan found, and returns whether they are reported.
+    pub(super) fn update(&mut self, count: u32) -> bool {
+        if !self.condition.update(count > 0) || count == 0 {
+            self.clear();
+            return false;
+        }
 
-        let count: i64 = overdue.iter().map(|(_, count)| i64::from(*count)).sum();
-        self.gauge.set(count);
+        self.gauge.set(count.into());
 
         // The text names no role, because reading it needs no token.
         let minutes = ROTATION_OVERDUE_MS / 60_000;
@@ -78,10 +76,7 @@ impl OverdueReport {
             ),
         );
 
-        tracing::warn!(
-            namespace_id = state.namespace_label(*mount),
-            "a password rotation is overdue"
-        );
+        true
     }
 
     fn clear(&self) {
@@ -93,5 +88,40 @@ impl OverdueReport {
 impl Drop for OverdueReport {
     fn drop(&mut self) {
         self.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn new_report() -> (OverdueReport, RotationMetrics, Arc<Problems>) {
+        let (metrics, problems) = (RotationMetrics::default(), Arc::default());
+        let report = OverdueReport::new(&metrics, Arc::clone(&problems));
+
+        (report, metrics, problems)
+    }
+
+    #[test]
+    fn roles_are_reported_from_the_third_scan_until_they_rotate() {
+        let (mut report, metrics, problems) = new_report();
+
+        for (count, expected) in [(2, 0), (2, 0), (2, 2), (1, 1), (0, 0)] {
+            report.update(count);
+
+            assert_eq!(metrics.overdue.get(), expected);
+            assert_eq!(problems.all().len(), usize::from(expected > 0));
+        }
+    }
+
+    #[test]
+    fn a_node_that_is_no_longer_active_reports_nothing() {
+        let (mut report, metrics, problems) = new_report();
+        while !report.update(1) {}
+
+        drop(report);
+
+        assert_eq!(metrics.overdue.get(), 0);
+        assert!(problems.all().is_empty());
     }
 }

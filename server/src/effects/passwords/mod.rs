@@ -151,26 +151,31 @@ impl PasswordRotator {
             .deps
             .read_state(|context| Ok(context.view.peek_revision::<ExpirationHolds>(&())?));
         if hold.await?.is_some() {
-            self.report.update(&self.deps.state, &[]);
+            self.report.update(0);
             return Ok(());
         }
 
         // A mount that cannot be read must not keep the others from being scanned.
         let mounts = self.deps.state.all_mounts(rotating_backends()).await?;
         let mut result = Ok(());
-        let mut overdue = Vec::new();
+        let (mut overdue, mut first_overdue) = (0, None);
         for mount in mounts {
             match self.scan_mount(mount).await {
                 Ok(0) => {}
-                Ok(count) => overdue.push((mount, count)),
+                Ok(count) => {
+                    overdue += count;
+                    first_overdue.get_or_insert(mount);
+                }
                 Err(error) => result = Err(error),
             }
             tokio::task::coop::consume_budget().await;
         }
 
         // An incomplete scan cannot show that nothing is overdue.
-        if result.is_ok() || !overdue.is_empty() {
-            self.report.update(&self.deps.state, &overdue);
+        let is_reported = (result.is_ok() || overdue > 0) && self.report.update(overdue);
+        if let Some(mount) = first_overdue.filter(|_| is_reported) {
+            let namespace_id = self.deps.state.namespace_label(mount);
+            tracing::warn!(namespace_id, "a password rotation is overdue");
         }
 
         result

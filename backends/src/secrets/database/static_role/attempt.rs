@@ -20,24 +20,6 @@ use crate::{
 };
 
 impl StaticRole {
-    /// Checks that the connection may manage the role's user.
-    pub(super) fn check_connection(
-        &self,
-        name: &str,
-        connection: &Connection,
-    ) -> Result<(), RequestError> {
-        connection.check_role(name)?;
-
-        let field = Self::FIELD.username;
-        if self.username == connection.username {
-            let problem = "is the connection's own user; use rotate-root to change its password";
-            return Err(RequestError::argument(field.name, problem));
-        }
-
-        let checked = connection.plugin().check_username(&self.username);
-        checked.map_err(|problem| RequestError::argument(field.name, problem))
-    }
-
     /// Starts a rotation of the password.
     pub fn begin(
         &mut self,
@@ -57,7 +39,7 @@ impl StaticRole {
 
         let generate = || connection.new_password(scope, &self.password_policy, random);
         let new_password = PasswordChange::begin(&mut self.change, now, generate)?;
-        let templates_and_user = (&*self.rotation_statements, &*self.username);
+        let templates_and_user = (&*self.rotation_statements, self.rotated_user());
         let statements = set_password(connection, templates_and_user, new_password)?;
 
         Ok(Rotation {
@@ -67,6 +49,7 @@ impl StaticRole {
                 name: name.to_owned(),
             },
             started_at: now,
+            status_if_interrupted: self.status(now),
             call: DatabaseCall {
                 server: connection.server(scope, &self.db_name),
                 operation: DatabaseOperation::Run(statements),
@@ -80,6 +63,7 @@ impl StaticRole {
     /// Records the outcome of an attempt. Returns false if the initial rotation failed, in which
     /// case the role must be deleted.
     pub fn finish(&mut self, outcome: RotationOutcome, now: UnixMillis) -> bool {
+        let switches_user = self.alternates();
         let change = self.change.as_ref();
         let is_rejected = outcome == RotationOutcome::NotApplied
             && change.is_some_and(PasswordChange::is_first_attempt);
@@ -98,6 +82,7 @@ impl StaticRole {
 
         if outcome == RotationOutcome::Changed {
             self.set_changed(now);
+            self.serves_alternate ^= switches_user;
             self.is_adopted = false;
             self.last_error.clear();
         }
@@ -129,7 +114,9 @@ impl StaticRole {
 
     /// Returns what will happen to the password without another request.
     pub fn status(&self, now: UnixMillis) -> RotationStatus {
-        if self.is_pending() {
+        if self.is_pending() && self.alternates() {
+            RotationStatus::SwitchPending
+        } else if self.is_pending() {
             RotationStatus::Pending
         } else if self.needs_rotation(now) {
             RotationStatus::Due

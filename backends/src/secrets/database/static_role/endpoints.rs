@@ -25,6 +25,8 @@ pub const READ_FIELDS: &[Field] = &[unsupported::READ_SNAPSHOT];
 
 const MAY_BE_REPLACED: &str = "A rotation has not completed, so the database may already reject \
     this password. Read it again shortly.";
+const PREVIOUS_STILL_WORKS: &str = "The role has two users, so the previous credential works until \
+    the next rotation. After a leak, rotate twice.";
 const ROTATES_NOW: &str = "A rotation is due, so the password changes now.";
 
 pub fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
@@ -57,6 +59,9 @@ fn add_status(role: &StaticRole, now: UnixMillis, data: &mut Value) {
     if let Some(since) = role.overdue_since(now) {
         data["rotation_overdue_since"] = time(since).into();
     }
+    if role.alternates() {
+        data["current_username"] = role.served_user().into();
+    }
     if role.has_adopted_password() {
         data["password_adopted"] = true.into();
     }
@@ -82,6 +87,7 @@ pub fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut role = found.unwrap_or_else(StaticRole::with_defaults);
     let old_connection = role.db_name.clone();
     let old_user = role.username.clone();
+    let old_alternate = role.alternate_username.clone();
     let had_period = role.rotation_period > 0 && !role.disable_automated_rotation;
     let was_due = role.needs_rotation(request.context.now);
     role.update_settings(request)?;
@@ -98,10 +104,12 @@ pub fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
     }
     role.check_timing()?;
+    role.check_alternate(request, name, &old_alternate)?;
 
     let config = StaticRole::FIELD.password_policy;
     let mut warnings = Vec::from_iter(credential_config::warning(request, &config)?);
     warnings.extend(role.adopt(request, name, is_new)?);
+    warnings.extend(role.short_period_warning());
     if !had_period && !was_due && role.needs_rotation(request.context.now) {
         warnings.push(ROTATES_NOW.to_owned());
     }
@@ -149,7 +157,7 @@ pub fn credentials(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
 
     let mut data = json!({
-        "username": role.username,
+        "username": role.served_user(),
         "password": role.password,
         "last_vault_rotation": time(UnixMillis::new(role.last_rotation_ms)),
     });
@@ -170,7 +178,7 @@ pub fn credentials(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
 
     let mut reply = Reply::json(data.to_string());
-    if role.is_pending() {
+    if role.is_pending() && !role.alternates() {
         reply.warnings.push(MAY_BE_REPLACED.to_owned());
     }
     Ok(reply)
@@ -186,7 +194,10 @@ pub fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     start_rotation(request, name, &mut role)?;
     request.put(name, &role)?;
 
-    Ok(Reply::default())
+    Ok(Reply {
+        warnings: Vec::from_iter(role.alternates().then(|| PREVIOUS_STILL_WORKS.to_owned())),
+        ..Reply::default()
+    })
 }
 
 fn unknown_role_error() -> RequestError {

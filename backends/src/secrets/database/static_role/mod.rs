@@ -5,6 +5,7 @@ mod attempt;
 mod endpoints;
 mod schedule;
 mod timing;
+mod users;
 
 #[cfg(test)]
 mod tests;
@@ -19,7 +20,12 @@ use super::{
     credential_config::{self, parse_policy, show_policy},
     statement_list::DECODED,
 };
-use crate::{declare::record, fields::Field, records::Record, request::Request, setting::Parsed};
+use crate::{
+    Comparison, declare::record, fields::Field, records::Record, request::Request, setting::Parsed,
+};
+
+/// A policy that restricts the user also restricts the second one.
+const LIKE_USERNAME: Comparison = Comparison::AlsoNamed(&["username"]);
 
 record! {
     /// A stored static role.
@@ -31,6 +37,10 @@ record! {
         /// changed later.
         #[prost(string, tag = 2)]
         username: String = Text, parse(unless_empty);
+        /// Second existing user with the same privileges. Each rotation then sets the password of
+        /// the user that is not served, and switches to it. It can be added later, but not changed.
+        #[prost(string, tag = 17)]
+        alternate_username: String = Text.compared_as(LIKE_USERNAME).since(ClusterVersion::V9), omit_if_empty();
         /// Interval between password rotations. Must be at least 5 seconds. Replaces
         /// `rotation_schedule`.
         #[prost(uint64, tag = 4)]
@@ -90,6 +100,9 @@ record! {
         /// parsing every schedule.
         #[prost(uint64, tag = 16)]
         scheduled_ms: u64;
+        /// Whether `password` belongs to `alternate_username`.
+        #[prost(bool, tag = 18)]
+        serves_alternate: bool;
     }
     respond = credential_config::add_type;
 }

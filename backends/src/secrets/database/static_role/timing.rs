@@ -5,7 +5,9 @@ use tenure_core::{request_error::RequestError, types::UnixMillis};
 use super::{StaticRole, schedule::next_occurrence};
 use crate::{
     declare::Declared,
-    limits::{ROTATION_WINDOW_SECONDS_MIN, STATIC_ROLE_PERIOD_SECONDS_MIN},
+    limits::{
+        ALTERNATION_PAUSE_SECONDS, ROTATION_WINDOW_SECONDS_MIN, STATIC_ROLE_PERIOD_SECONDS_MIN,
+    },
     request::Request,
 };
 
@@ -83,10 +85,16 @@ impl StaticRole {
             return None;
         }
 
+        let last = UnixMillis::new(self.last_rotation_ms);
+        let scheduled = UnixMillis::new(self.scheduled_ms);
+
         Some(match self.rotation_period {
-            0 => UnixMillis::new(self.scheduled_ms),
-            seconds => UnixMillis::new(self.last_rotation_ms)
-                .saturating_add_ms(seconds.saturating_mul(1_000)),
+            // A requested rotation may have switched users just before the occurrence.
+            0 if self.has_two_users() => {
+                scheduled.max(last.saturating_add_ms(ALTERNATION_PAUSE_SECONDS * 1_000))
+            }
+            0 => scheduled,
+            seconds => last.saturating_add_ms(seconds.saturating_mul(1_000)),
         })
     }
 
@@ -94,7 +102,8 @@ impl StaticRole {
     pub(super) fn next_rotation(&self, now: UnixMillis) -> Option<UnixMillis> {
         let planned = self.planned_rotation()?;
         let window_ms = self.rotation_window.saturating_mul(1_000);
-        if window_ms == 0 || now < planned.saturating_add_ms(window_ms) {
+        let window_end = UnixMillis::new(self.scheduled_ms).saturating_add_ms(window_ms);
+        if window_ms == 0 || now < window_end {
             return Some(planned);
         }
 

@@ -3,6 +3,7 @@
 mod adoption;
 mod failures;
 mod schedules;
+mod two_users;
 
 use serde_json::{Value, json};
 use tenure_core::{

@@ -1,0 +1,132 @@
+//! The one or two users of a static role. With two, a rotation sets the password of the user that is
+//! not served, and the commit that records its success switches to that user. The served credential
+//! is therefore valid however the rotation ends.
+
+use tenure_core::request_error::RequestError;
+
+use super::StaticRole;
+use crate::{
+    limits::ALTERNATION_PAUSE_SECONDS,
+    request::Request,
+    secrets::database::{change::rotation_pending_error, connection::Connection, statement_list},
+};
+
+impl StaticRole {
+    pub(super) fn has_two_users(&self) -> bool {
+        !self.alternate_username.is_empty()
+    }
+
+    /// Returns whether the next rotation switches users. The first one does not, because no user is
+    /// served yet.
+    pub(super) fn alternates(&self) -> bool {
+        self.has_two_users() && !self.password.is_empty()
+    }
+
+    /// Returns the user whose password is served.
+    pub(super) fn served_user(&self) -> &str {
+        if self.serves_alternate {
+            &self.alternate_username
+        } else {
+            &self.username
+        }
+    }
+
+    /// Returns the user whose password the next rotation sets.
+    pub(super) fn rotated_user(&self) -> &str {
+        if self.alternates() && !self.serves_alternate {
+            &self.alternate_username
+        } else {
+            &self.username
+        }
+    }
+
+    /// Checks that the connection may manage the role's users.
+    pub(super) fn check_connection(
+        &self,
+        name: &str,
+        connection: &Connection,
+    ) -> Result<(), RequestError> {
+        connection.check_role(name)?;
+
+        let users = [
+            (Self::FIELD.username, &self.username),
+            (Self::FIELD.alternate_username, &self.alternate_username),
+        ];
+        for (field, user) in users.into_iter().filter(|(_, user)| !user.is_empty()) {
+            if *user == connection.username {
+                let problem =
+                    "is the connection's own user; use rotate-root to change its password";
+                return Err(RequestError::argument(field.name, problem));
+            }
+
+            let checked = connection.plugin().check_username(user);
+            checked.map_err(|problem| RequestError::argument(field.name, problem))?;
+        }
+
+        Ok(())
+    }
+
+    /// Validates the second user after a write. `old` is its name before the write.
+    pub(super) fn check_alternate(
+        &self,
+        request: &Request<'_>,
+        name: &str,
+        old: &str,
+    ) -> Result<(), RequestError> {
+        let field = Self::FIELD.alternate_username;
+        if !old.is_empty() && old != self.alternate_username {
+            return Err(RequestError::argument(
+                field.name,
+                "cannot be changed or removed",
+            ));
+        }
+        if !self.has_two_users() {
+            return Ok(());
+        }
+
+        // Statements that do not quote the name would treat both spellings as one user.
+        if self.alternate_username.to_lowercase() == self.username.to_lowercase() {
+            return Err(RequestError::argument(
+                field.name,
+                "must differ from username, and not only in case",
+            ));
+        }
+
+        // Statements with a literal name would set one user's password, which is then served for the
+        // other.
+        let statements = statement_list::decode(&self.rotation_statements);
+        let names_user = statements
+            .iter()
+            .any(|sql| sql.contains("{{name}}") || sql.contains("{{username}}"));
+        if !statements.is_empty() && !names_user {
+            let problem = "must refer to the user as {{name}}, because the role has two users";
+            return Err(RequestError::argument(
+                Self::FIELD.rotation_statements.name,
+                problem,
+            ));
+        }
+
+        if old.is_empty() {
+            // The pending password belongs to the first user, so its completion must not switch.
+            if self.is_pending() {
+                return Err(rotation_pending_error());
+            }
+            self.check_connection(name, &Connection::load(request, &self.db_name)?)?;
+        }
+
+        Ok(())
+    }
+
+    /// Returns a warning if rotations follow each other faster than clients may switch users.
+    pub(super) fn short_period_warning(&self) -> Option<String> {
+        let is_short = (1..ALTERNATION_PAUSE_SECONDS).contains(&self.rotation_period);
+
+        (is_short && self.has_two_users() && !self.disable_automated_rotation).then(|| {
+            format!(
+                "The previous credential works for only {} seconds after a rotation. Clients must \
+                 switch users within that time.",
+                self.rotation_period
+            )
+        })
+    }
+}
