@@ -14,7 +14,7 @@ from typing import Any
 from nodes import Node, check, wait_for
 
 # Response fields that count down, or that differ between a node and its restored copy.
-VOLATILE = {"ttl", "encryptions", "counter", "counting", "last_vault_rotation"}
+VOLATILE = {"ttl", "encryptions", "counter", "counting", "last_vault_rotation", "next_vault_rotation"}
 
 POLICY = """
 path "kv1/*" { capabilities = ["read"] }
@@ -320,8 +320,33 @@ def write_database(r: Recorder, url: str) -> str:
     static = {"db_name": "main", "username": "fixed", "rotation_period": "8760h"}
     r.store("database/static-roles/fixed", static)
     r.read("database/static-creds/fixed")
+    write_static_role_options(r)
     r.expect_valid_lease(r.node.call("GET", "database/creds/app")["lease_id"])
     return str(r.node.call("GET", "database/creds/app")["lease_id"])
+
+
+def write_static_role_options(r: Recorder) -> None:
+    """Needs cluster version 9. The roles rotate only on request, so their reads never change."""
+    if not r.supports("sys/cluster-version"):
+        return
+    if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 9:
+        return
+
+    manual = {"db_name": "main", "disable_automated_rotation": True}
+    manual |= {"skip_import_rotation": True, "password": "adopted"}
+
+    schedule = {"rotation_schedule": "30 3 * * SUN", "rotation_window": "2h"}
+    r.write("database/static-roles/adopted", manual | schedule | {"username": "missing"})
+    failed = r.node.request("POST", "database/rotate-role/adopted")
+    check(failed.status == 400, "the rotation of a missing user did not fail")
+
+    # The fixture's database accepts any password, so two roles can share a user.
+    r.write("database/static-roles/pair", manual | {"username": "blue", "alternate_username": "fixed"})
+    r.write("database/rotate-role/pair")
+
+    for name in ("adopted", "pair"):
+        r.read(f"database/static-roles/{name}")
+        r.read(f"database/static-creds/{name}")
 
 
 def write_raised_limits(r: Recorder) -> None:

@@ -1,10 +1,18 @@
 //! Rotation of root and static role passwords. Tenure always knows the valid password, whatever is
 //! interrupted.
 
-use super::{interrupted::wait_for_slow_statement, *};
-use crate::TestResult;
+use super::{
+    fixture::{Fixture, expect_error},
+    interrupted::wait_for_slow_statement,
+    *,
+};
+use crate::engines::kv_watch::{open, read_events, write};
+use crate::operations::monitoring::{metric, wait_for_metric};
+use crate::{TestResult, run};
 
 const ROTATE_ROOT_PATH: &str = "db/rotate-root/pg";
+const ROLE: &str = "db/static-roles/report";
+const FAILURES: &str = "tenure_password_rotation_failures_total";
 
 /// Repeats a call until it returns `status`.
 async fn wait_for_status(http: &mut Http, (method, path): (&str, &str), status: u16) -> TestResult {
@@ -132,4 +140,112 @@ pub(super) async fn static_role_password_rotates_periodically<D: TestDatabase>(
     let password = response.text("/data/password")?;
     ensure!(database.can_log_in("report", &password), "the manually rotated password is rejected");
     Ok(())
+}
+
+/// Returns the fields of a role that adopts the password `first`, and rotates only on request.
+fn adoption() -> serde_json::Value {
+    json!({
+        "db_name": "pg",
+        "username": "report",
+        "skip_import_rotation": true,
+        "password": "first",
+        "disable_automated_rotation": true,
+    })
+}
+
+/// Waits until the role's stored error contains `expected`.
+async fn wait_for_error(http: &mut Http, expected: &str) -> TestResult {
+    wait_until(expected, DB_TIMEOUT, async || {
+        let role = http.request("GET", ROLE, "").await?.must_be(200)?;
+        let error = role.text("/data/last_rotation_error")?;
+        ensure!(error.contains(expected), "{error}");
+        Ok(())
+    })
+    .await?;
+
+    Ok(())
+}
+
+#[test]
+#[ignore = "system: other programs"]
+fn each_cause_of_a_failed_rotation_is_counted_and_stored() {
+    run(async |scenario| {
+        let mut fixture = Fixture::start(scenario).await?;
+        let (root, node) = (fixture.cluster.client()?, fixture.cluster.node(0)?);
+        let (database, http) = (&mut fixture.database, &mut fixture.http);
+        database.prepare_rotations()?;
+        write(&root, "db/config/pg", json!({"password_authentication": "password"})).await?;
+        write(&root, ROLE, adoption()).await?;
+
+        // PostgreSQL quotes the value that it rejects.
+        write(&root, ROLE, json!({"rotation_statements": "SELECT '{{password}}'::int"})).await?;
+        let rejected = http.request("POST", "db/rotate-role/report", "").await?;
+        expect_error(rejected, "integer: ***; the password is unchanged")?;
+        wait_for_error(http, "integer: ***").await?;
+        wait_for_metric(node, FAILURES, Some(1)).await?;
+
+        // The next two causes keep an automatic rotation from starting.
+        write(&root, "db/config/pg", json!({"allowed_roles": "app"})).await?;
+        let automatic = json!({
+            "rotation_statements": [],
+            "rotation_period": 5,
+            "disable_automated_rotation": false,
+        });
+        write(&root, ROLE, automatic).await?;
+        wait_for_error(http, "allowed_roles").await?;
+
+        database.stop()?;
+        wait_for_error(http, "failed to reach").await?;
+        ensure!(metric(node, FAILURES).await? >= Some(3), "a failure was not counted");
+
+        database.resume()?;
+        let repaired = json!({"allowed_roles": "*", "verify_connection": false});
+        write(&root, "db/config/pg", repaired).await?;
+        wait_until("a rotation clears the error", DB_TIMEOUT, async || {
+            let role = http.request("GET", ROLE, "").await?.must_be(200)?;
+            ensure!(!role.body.contains("last_rotation_error"), "{role:?}");
+            Ok(())
+        })
+        .await?;
+
+        ensure!(!database.can_log_in("report", "first"), "the adopted password still works");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "system: other programs"]
+fn an_adopted_password_is_pushed_and_has_a_ttl_only_if_a_rotation_is_planned() {
+    run(async |scenario| {
+        let fixture = Fixture::start(scenario).await?;
+        let root = fixture.cluster.client()?;
+        let (mut watch, _) = open(&root, "db", "").await?;
+
+        for (fields, expected) in [(adoption(), "first"), (json!({"password": "other"}), "other")] {
+            write(&root, ROLE, fields).await?;
+
+            let events = read_events(&mut watch, 1).await?;
+            let data: serde_json::Value = serde_json::from_slice(events[0].data())?;
+            ensure!(data["password"] == expected, "{data}");
+        }
+
+        let manual = root.get_static_credential("db", "report").await?;
+        ensure!(manual.ttl.is_none(), "{:?}", manual.ttl);
+        ensure!(manual.rotation_period.is_none(), "{:?}", manual.rotation_period);
+
+        let schedule = json!({
+            "rotation_schedule": "0 0 29 2 *",
+            "rotation_window": "2h",
+            "disable_automated_rotation": false,
+        });
+        write(&root, ROLE, schedule).await?;
+
+        let scheduled = root.get_static_credential("db", "report").await?;
+        ensure!(scheduled.ttl.is_some(), "a scheduled role has no TTL");
+        ensure!(scheduled.rotation_schedule == "0 0 29 2 *", "{}", scheduled.rotation_schedule);
+
+        let window = scheduled.rotation_window.map(|window| window.seconds);
+        ensure!(window == Some(7_200), "{window:?}");
+        Ok(())
+    });
 }

@@ -13,6 +13,7 @@ mod review;
 mod review_namespaces;
 mod scale;
 mod secrets;
+mod static_roles;
 mod usage;
 
 use std::{fs, time::Instant};
