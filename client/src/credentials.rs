@@ -25,7 +25,7 @@ impl Client {
         self.invoke(Idempotency::Repeatable, request).await
     }
 
-    /// Returns the current password of a static database role.
+    /// Returns the current user and password of a static database role. A rotation can change both.
     pub async fn get_static_credential(
         &self,
         mount: &str,

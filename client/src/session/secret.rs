@@ -64,7 +64,9 @@ impl Session {
         self.track(mount, path).await
     }
 
-    /// Like [`Session::track_secret`], for the password of a static database role.
+    /// Like [`Session::track_secret`], for the user and password of a static database role.
+    ///
+    /// A rotation can change both, so take both from one value of the handle.
     pub async fn track_static_credential(
         &self,
         mount: &str,

@@ -42,7 +42,8 @@ func (c *Client) IssueDatabaseCredential(ctx context.Context, mount, role string
 	return DatabaseCredential{user.GetUsername(), NewSecret(user.GetPassword()), toLease(user.GetLease())}, err
 }
 
-// GetStaticCredential returns the current password of a static database role.
+// GetStaticCredential returns the current user and password of a static database role. A rotation
+// can change both.
 func (c *Client) GetStaticCredential(ctx context.Context, mount, role string) (DatabaseCredential, error) {
 	request := &tenurev1.GetStaticCredentialRequest{Mount: mount, Role: role}
 	response, err := tenurev1.NewCredentialServiceClient(c).GetStaticCredential(ctx, request)

@@ -339,18 +339,25 @@ func TestAWSCredentialsAreReplacedWithoutARenewal(t *testing.T) {
 func TestAStaticRoleFollowsItsRotation(t *testing.T) {
 	t.Parallel()
 	const get = "CredentialService/GetStaticCredential"
-	password := func(password string) script {
-		return script{&tenurev1.GetStaticCredentialResponse{Credential: &tenurev1.StaticCredential{Username: "app", Password: password}}}
+	// The role has no TTL and no rotation period, as if it rotated only on request.
+	serve := func(user, password string) script {
+		return script{&tenurev1.GetStaticCredentialResponse{Credential: &tenurev1.StaticCredential{Username: user, Password: password}}}
 	}
 	events := make(chan any, 1)
-	f := newFake(t).on(get, password("old")).on("KvService/Watch", script{changes("reports", 1, true), events})
+	f := newFake(t).on(get, serve("blue", "mistyped")).on("KvService/Watch", script{changes("reports", 1, true), events})
 	updates := must(newSession(t, f).TrackStaticCredential(ctx, "", "reports")).Updates(ctx)
-	expect(t, (<-updates).Password.Expose(), "old")
+	expect(t, (<-updates).Password.Expose(), "mistyped")
 	eventually(t, "the role is read again", func() bool { return len(f.received(get)) > 1 })
-	f.on(get, password("new"))
-	events <- changes("reports", 2, false)
-	user := <-updates
-	expect(t, []string{user.Username, user.Password.Expose()}, "[app new]")
+
+	// Only the password changes, then both, and then only the user.
+	for i, next := range [][2]string{{"blue", "one"}, {"green", "two"}, {"blue", "two"}} {
+		f.on(get, serve(next[0], next[1]))
+		events <- changes("reports", uint64(i+2), false)
+
+		user := <-updates
+		expect(t, [2]string{user.Username, user.Password.Expose()}, next)
+	}
+
 	read, watch := f.received(get)[0].request.(*tenurev1.GetStaticCredentialRequest), f.received("KvService/Watch")[0].request.(*tenurev1.KvServiceWatchRequest)
 	expect(t, []any{read.Mount, read.Role, watch.Mount, watch.Path, watch.OmitData}, "[database reports database reports true]")
 }

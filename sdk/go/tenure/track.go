@@ -22,8 +22,9 @@ func (s *Session) TrackSecret(ctx context.Context, mount, path string) (*Handle[
 	return track(ctx, s, kv, path, func(ctx context.Context) (KVSecret, error) { return kv.Get(ctx, path) })
 }
 
-// TrackStaticCredential is like TrackSecret, for the password of a static database role. An empty
-// mount selects "database".
+// TrackStaticCredential is like TrackSecret, for the user and password of a static database role. A
+// rotation can change both, so take both from one value of the handle. An empty mount selects
+// "database".
 func (s *Session) TrackStaticCredential(ctx context.Context, mount, role string) (*Handle[DatabaseCredential], error) {
 	c, mount := s.Client(), orDefault(mount, "database")
 	return track(ctx, s, c.KV(mount), role, func(ctx context.Context) (DatabaseCredential, error) {

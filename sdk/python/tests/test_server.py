@@ -216,10 +216,21 @@ class ServerTest(unittest.TestCase):
         eventually(handle.current)
         self.assertEqual(next(values).data, {"n": 2})
 
-        report = session.track_static_credential("report")
-        before = report.current()
-        self.root.write("database/rotate-role/report")
-        replacement(report, before)
+    def test_a_static_role_changes_its_user_and_password_together(self) -> None:
+        report = self.session().track_static_credential("report")
+        self.assertEqual(report.current().password.expose(), "mistyped")
+
+        def next_user(path: str, **data: str) -> str:
+            old = report.current()
+            self.root.write(path, data)
+
+            new = eventually(lambda: new if (new := report.current()) != old else None)
+            self.assertTrue(can_log_in(new))
+            return new.username
+
+        self.assertEqual(next_user("database/static-roles/report", password="report-pw"), "report")
+        self.assertEqual(next_user("database/rotate-role/report"), "report_b")
+        self.assertEqual(next_user("database/rotate-role/report"), "report")
 
     def revoke_token(self, accessor: str) -> None:
         request = token_pb2.RevokeAccessorRequest(accessor=accessor)

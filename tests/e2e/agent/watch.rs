@@ -186,8 +186,10 @@ fn rotated_password_arrives_and_typed_calls_are_proxied() {
     }
     run(async |scenario| {
         let database = Postgres::start(&scenario.logs())?;
-        database
-            .sql("CREATE ROLE keeper SUPERUSER LOGIN PASSWORD 'pw'; CREATE ROLE ledger LOGIN")?;
+        database.sql(
+            "CREATE ROLE keeper SUPERUSER LOGIN PASSWORD 'pw';
+            CREATE ROLE ledger LOGIN PASSWORD 'adopted'; CREATE ROLE ledger_b LOGIN",
+        )?;
         let (cluster, dir) = (single_node(scenario).await?, scenario.dir());
         let mut http = setup_approle(&cluster, dir, role()).await?;
         let connection = json!({
@@ -198,6 +200,15 @@ fn rotated_password_arrives_and_typed_calls_are_proxied() {
             "allowed_roles": "*",
         });
         let creation = r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}'"#;
+        let ledger = json!({
+            "db_name": "pg",
+            "username": "ledger",
+            "alternate_username": "ledger_b",
+            "rotation_schedule": "0 3 * * *",
+            "disable_automated_rotation": true,
+            "skip_import_rotation": true,
+            "password": "mistyped",
+        });
         post(
             &mut http,
             &[
@@ -209,10 +220,7 @@ fn rotated_password_arrives_and_typed_calls_are_proxied() {
                     "database/roles/app",
                     json!({"db_name": "pg", "creation_statements": creation, "default_ttl": "2h"}),
                 ),
-                (
-                    "database/static-roles/ledger",
-                    json!({"db_name": "pg", "username": "ledger", "rotation_period": "720h"}),
-                ),
+                ("database/static-roles/ledger", ledger),
             ],
         )
         .await?;
@@ -224,21 +232,44 @@ fn rotated_password_arrives_and_typed_calls_are_proxied() {
             APPROLE,
             NO_POLLING,
             &proxy,
-            &template("file", "database/static-creds/ledger", "password"),
+            &template("user", "database/static-creds/ledger", "username"),
+            &template("password", "database//static-creds/ledger", "password"),
         ]
         .concat();
         let agent = Agent::start(scenario, &cluster, "agent", &config)?;
-        let old = wait_for_new_content(&dir.join("file"), "").await?;
+        wait_for_content(&dir.join("password"), "mistyped").await?;
         agent.wait_for_log(WATCHING, 1).await?;
-        post(&mut http, &[("database/rotate-role/ledger", json!({}))]).await?;
-        let new = wait_for_new_content(&dir.join("file"), &old).await?;
-        ensure!(database.can_log_in("ledger", &new), "the rendered password does not work");
 
         let service = Client::builder().address(format!("http://{address}")).build()?;
+        check_static_role_is_followed(&service, &mut http, &database, dir).await?;
         check_secrets_are_not_cached(&service, &cluster.client()?).await?;
         check_credentials_are_cached_until_revoked(&service, &mut http, dir).await?;
         agent.stop()
     });
+}
+
+/// Checks that the proxy and the templates have each new user with its password.
+async fn check_static_role_is_followed(
+    service: &Client,
+    root: &mut Http,
+    database: &Postgres,
+    dir: &Path,
+) -> TestResult {
+    for (path, body, user) in [
+        ("database/static-roles/ledger", json!({"password": "adopted"}), "ledger"),
+        ("database/rotate-role/ledger", json!({}), "ledger_b"),
+        ("database/rotate-role/ledger", json!({}), "ledger"),
+    ] {
+        post(root, &[(path, body)]).await?;
+
+        let proxied = service.get_static_credential("database", "ledger").await?;
+        assert_eq!(proxied.username, user);
+        ensure!(database.can_log_in(user, &proxied.password), "{user} is rejected");
+
+        wait_for_content(&dir.join("user"), user).await?;
+        wait_for_content(&dir.join("password"), &proxied.password).await?;
+    }
+    Ok(())
 }
 
 /// `service` calls the agent without a token.

@@ -26,6 +26,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 const DATABASE_SQL: &str = "CREATE ROLE admin LOGIN CREATEROLE PASSWORD 'admin-pw';
     CREATE ROLE app; GRANT app TO admin WITH ADMIN OPTION;
     CREATE ROLE report LOGIN PASSWORD 'report-pw'; GRANT report TO admin WITH ADMIN OPTION;
+    CREATE ROLE report_b LOGIN; GRANT report_b TO admin WITH ADMIN OPTION;
     CREATE TABLE orders (id int); GRANT SELECT ON orders TO app";
 const CREATION_SQL: &str = r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}';
     GRANT app TO "{{name}}""#;
@@ -40,7 +41,8 @@ path "identity/oidc/token/*" { capabilities = ["read"] }
 const SECRET_ID: &str = "sdk-secret-id";
 
 /// A cluster with the kv, transit and database engines at their default mounts. The AppRole `app`
-/// and the database role `orders` have TTLs of one hour.
+/// and the database role `orders` have TTLs of one hour. The static role `report` has two users, rotates
+/// only on request, and has adopted a wrong password instead of `report-pw`.
 struct Fixture {
     cluster: ServerCluster,
     database: Postgres,
@@ -59,7 +61,14 @@ impl Fixture {
         root.write_policy("app", APP_POLICY).await?;
         let connection = connection_config(&database);
         let fixture = Self { cluster, database, root, ca_file };
-        let report = json!({"db_name": "pg", "username": "report", "rotation_period": "24h"});
+        let report = json!({
+            "db_name": "pg",
+            "username": "report",
+            "alternate_username": "report_b",
+            "skip_import_rotation": true,
+            "password": "mistyped",
+            "disable_automated_rotation": true,
+        });
         for (path, data) in [
             ("sys/mounts/secret", json!({"type": "kv", "options": {"version": "2"}})),
             ("sys/mounts/transit", json!({"type": "transit"})),
@@ -136,6 +145,15 @@ impl Fixture {
             .env("PGPORT", self.database.address.port().to_string());
         command
     }
+}
+
+/// Returns the writes that change the static role `report`, each with the user that is served next.
+fn static_role_changes() -> [(&'static str, Value, &'static str); 3] {
+    [
+        ("database/static-roles/report", json!({"password": "report-pw"}), "report"),
+        ("database/rotate-role/report", json!({}), "report_b"),
+        ("database/rotate-role/report", json!({}), "report"),
+    ]
 }
 
 fn connection_config(database: &Postgres) -> Value {

@@ -1,4 +1,5 @@
-//! The leases of `tenure run`. Its other tests need no database, and are in `cli/tests/integration/dev_server`.
+//! The leases and static roles of `tenure run`. Its other tests need no database, and are in
+//! `cli/tests/integration/dev_server`.
 
 use std::fs;
 
@@ -31,6 +32,7 @@ fn leases_are_renewed_replaced_and_revoked() {
                 follow_leases(scenario, &fixture, "app", &[("TENURE_TOKEN", &app.client_token)])
                     .await
             },
+            follow_static_role(scenario, &fixture, &app.client_token),
         )?;
         let given = Secret::new(app.client_token);
         fixture.root.lookup_token(&given).await?;
@@ -94,6 +96,31 @@ async fn follow_leases(
     wait_for_no_leases(fixture, role).await
 }
 
+/// Each change restarts the program once, with a user and a password that belong together.
+async fn follow_static_role(scenario: &Scenario, fixture: &Fixture, token: &str) -> TestResult {
+    let file = scenario.dir().join("report.users");
+    let mut command = fixture.python(&tenure_binary()?, "");
+    command.env("TENURE_TOKEN", token);
+    command.args(["run", "-env", "USER_NAME=database/static-creds/report#username"]);
+    command.args(["-env-all", "DB_=/database//static-creds/report/"]);
+    command.args(["-restart", "-splay=0s", "--", "sh", "-c", PROGRAM]).arg(&file);
+    let mut process = Process::spawn(command, &scenario.logs(), "report")?;
+    wait_until("the program has the adopted password", CALL_TIMEOUT, async || {
+        ensure!(fs::read_to_string(&file)? == "report mistyped\n", "it has another");
+        Ok(())
+    })
+    .await?;
+
+    for (index, (path, data, user)) in static_role_changes().into_iter().enumerate() {
+        fixture.write(path, data).await?;
+        assert_eq!(wait_for_user(fixture, &file, index + 1).await?, user);
+    }
+
+    process.terminate();
+    assert_eq!(process.wait_exit(CALL_TIMEOUT)?.code(), Some(143));
+    Ok(())
+}
+
 async fn wait_for_no_leases(fixture: &Fixture, role: &str) -> TestResult {
     Ok(wait_until("the role has no leases", CALL_TIMEOUT, async || {
         let is_empty = count_leases(fixture, role).await? == 0;
@@ -102,13 +129,13 @@ async fn wait_for_no_leases(fixture: &Fixture, role: &str) -> TestResult {
     .await?)
 }
 
-/// Waits until the program's start with this index has a user that can log in.
-async fn wait_for_user(fixture: &Fixture, file: &Path, index: usize) -> TestResult {
+/// Waits until the program's start with this index has a user that can log in, and returns its name.
+async fn wait_for_user(fixture: &Fixture, file: &Path, index: usize) -> TestResult<String> {
     Ok(wait_until("the program has a working user", CALL_TIMEOUT, async || {
         let lines = fs::read_to_string(file).unwrap_or_default();
         let user = lines.lines().nth(index).and_then(|line| line.split_once(' '));
         user.filter(|(name, password)| fixture.database.can_log_in(name, password))
-            .map(drop)
+            .map(|(name, _)| name.to_owned())
             .ok_or("the program has not started, or its user cannot log in")
     })
     .await?)

@@ -207,7 +207,7 @@ async fn secret_handle_follows_changes(fixture: &Fixture) -> TestResult {
     assert_eq!(missing.code(), Code::NotFound);
     put(fixture, "tracked", "one").await?;
     let mut secret = session.track_secret("secret", "tracked").await?;
-    let report = session.track_static_credential("database", "report").await?;
+    let mut report = session.track_static_credential("database", "report").await?;
     // The handles keep the session running.
     drop(session);
     wait_for_value(&mut secret, "one").await?;
@@ -219,9 +219,16 @@ async fn secret_handle_follows_changes(fixture: &Fixture) -> TestResult {
     put(fixture, "tracked", "three").await?;
     wait_for_value(&mut secret, "three").await?;
 
-    let before = report.current()?;
-    fixture.write("database/rotate-role/report", json!({})).await?;
-    wait_for_replacement(fixture, &report, &before).await.map(drop)
+    assert_eq!(report.next().await?.password.expose(), "mistyped");
+    for (path, data, user) in static_role_changes() {
+        fixture.write(path, data).await?;
+
+        let next = tokio::time::timeout(CALL_TIMEOUT, report.next()).await;
+        let next = next.map_err(|_| failure!("{path} did not change the handle"))??;
+        assert_eq!(next.username, user);
+        ensure!(fixture.database.can_log_in(user, next.password.expose()), "{user} is rejected");
+    }
+    Ok(())
 }
 
 /// The TTLs are one hour, so only the session's watch can find these revocations.

@@ -46,7 +46,7 @@ class Calls(TokenCalls, LeaseCalls, SealCalls):
     async def get_static_credential(
         self, role: str, *, mount: str = "database"
     ) -> DatabaseCredential:
-        """Returns the current password of a static database role."""
+        """Returns the current user and password of a static database role."""
         request = credential_pb2.GetStaticCredentialRequest(mount=mount, role=role)
         user = (
             await self._caller.call(request, credential_pb2.GetStaticCredentialResponse)

@@ -150,7 +150,10 @@ class Session:
     def track_static_credential(
         self, role: str, *, mount: str = "database"
     ) -> Handle[DatabaseCredential]:
-        """Like `track_secret`, for the password of a static database role."""
+        """Like `track_secret`, for the user and password of a static database role.
+
+        A rotation can change both, so take both from one value of the handle.
+        """
         return self._track(
             mount or "database",
             role,
