@@ -17,6 +17,7 @@ macro_rules! contract_tests {
             interrupted::interrupted_revocation_is_finished_after_failover,
             rotation::no_admin_password_is_lost,
             rotation::static_role_password_rotates_periodically,
+            two_users::no_login_fails_across_rotations_and_leader_kills,
             contract::an_existing_user_is_never_taken_over,
             contract::users_are_revoked_after_a_database_outage,
         }

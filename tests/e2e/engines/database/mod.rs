@@ -26,6 +26,7 @@ mod rotation;
 mod server;
 mod statements;
 mod stubborn;
+mod two_users;
 mod watch;
 
 use std::time::Duration;

@@ -39,6 +39,7 @@ impl TestDatabase for Postgres {
     fn prepare_rotations(&self) -> TestResult<Value> {
         self.sql(
             "CREATE ROLE report LOGIN PASSWORD 'first'; GRANT report TO admin WITH ADMIN OPTION;
+            CREATE ROLE report_b LOGIN PASSWORD 'first'; GRANT report_b TO admin WITH ADMIN OPTION;
             CREATE TABLE rotations (password text, at timestamptz DEFAULT clock_timestamp());
             GRANT INSERT ON rotations TO admin",
         )?;

@@ -6,7 +6,7 @@ use super::*;
 use crate::TestResult;
 
 /// A running database server with the user `admin`, whose password is `admin-pw`.
-pub(super) trait TestDatabase: Sized {
+pub(super) trait TestDatabase: Sized + Send + Sync + 'static {
     /// Statements that create a user.
     const CREATION: &str;
     /// Statements that take four seconds to create a user.
@@ -24,8 +24,9 @@ pub(super) trait TestDatabase: Sized {
     fn resume(&mut self) -> TestResult;
     /// Returns the connection's `plugin_name` and `connection_url`.
     fn connection(&self) -> Value;
-    /// Creates the table `rotations`, and the user `report` with the password `first`. Returns the
-    /// connection fields to set so that `rotations` receives passwords in plaintext.
+    /// Creates the table `rotations`, and the users `report` and `report_b` with the password
+    /// `first`. Returns the connection fields to set so that `rotations` receives passwords in
+    /// plaintext.
     fn prepare_rotations(&self) -> TestResult<Value>;
     /// Returns the password that was last added to `rotations`.
     fn last_rotated_password(&self) -> TestResult<String>;

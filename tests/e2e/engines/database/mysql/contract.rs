@@ -60,7 +60,7 @@ impl TestDatabase for Mysql {
 
     fn prepare_rotations(&self) -> TestResult<Value> {
         self.sql(
-            "CREATE USER report IDENTIFIED BY 'first';
+            "CREATE USER report IDENTIFIED BY 'first'; CREATE USER report_b IDENTIFIED BY 'first';
             CREATE TABLE shop.rotations (id SERIAL, secret TEXT)",
         )?;
         Ok(json!({}))
