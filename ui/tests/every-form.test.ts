@@ -33,6 +33,8 @@ const SKIPPED = [
   "database config/*: tls_skip_verify",
   "database roles/*: credential_config",
   "database roles/*: credential_type",
+  "database static-roles/*: credential_config",
+  "database static-roles/*: credential_type",
   "kubernetes config: same_cluster",
   "pki config/auto-tidy: tidy_revocation_list",
   "sys/auth/userpass/tune: local",
@@ -234,9 +236,9 @@ test("forms: every form stores what the API stores for the same values", {}, asy
     const failures = [];
     const skipped: string[] = [];
     let edited = 0;
-    for (const form of forms.filter(({ id }) => fixtures[id] !== "needs a database")) {
+    for (const form of forms) {
       try {
-        edited += await checkForm(cluster, page, form, (fixtures[form.id] ?? {}) as Fixture, skipped);
+        edited += await checkForm(cluster, page, form, fixtures[form.id] ?? {}, skipped);
       } catch (error) {
         failures.push(`${form.id}: ${String(error)}`);
       }

@@ -13,7 +13,7 @@ export interface Fixture {
 }
 
 /** Creates the objects that others refer to. Every address is the server's own, so no request leaves the host. */
-export async function prepareFixtures(cluster: Cluster): Promise<Record<string, Fixture | "needs a database">> {
+export async function prepareFixtures(cluster: Cluster): Promise<Record<string, Fixture>> {
   const { url } = cluster.nodes[0];
   const secureUrl = url.replace("http", "https");
   const create = async (path: string, body: Data = {}) =>
@@ -38,6 +38,12 @@ export async function prepareFixtures(cluster: Cluster): Promise<Record<string, 
       samples: { name: "renamed" },
     };
   };
+  const connection = {
+    plugin_name: "postgresql-database-plugin",
+    connection_url: `postgresql://app:hunter2@${new URL(url).host}/app`,
+    verify_connection: false,
+  };
+  await create("database/config/static", { ...connection, allowed_roles: "adopted" });
   const aws = { access_key: "AKIAEXAMPLE", secret_key: "example", iam_endpoint: url, sts_endpoint: url };
   const jwt = {
     "role/*": { seed: { role_type: "oidc", user_claim: "sub", allowed_redirect_uris: [url] } },
@@ -51,15 +57,18 @@ export async function prepareFixtures(cluster: Cluster): Promise<Record<string, 
     "pki config/urls": { samples: { ocsp_servers: [url], issuing_certificates: [url] } },
     "ssh roles/*": { seed: { key_type: "ca", allow_user_certificates: true } },
     "database roles/*": { seed: { db_name: "one", creation_statements: ["SELECT 1;"] } },
-    // Creating one rotates the password of a database user.
-    "database static-roles/*": "needs a database",
-    "database config/*": {
+    // Adopting a password needs no database.
+    "database static-roles/*": {
+      name: "adopted",
       seed: {
-        plugin_name: "postgresql-database-plugin",
-        connection_url: `postgresql://app:hunter2@${new URL(url).host}/app`,
-        verify_connection: false,
+        db_name: "static",
+        username: "report",
+        skip_import_rotation: true,
+        password: "pw",
+        disable_automated_rotation: true,
       },
     },
+    "database config/*": { seed: connection },
     "aws roles/*": {
       seed: { credential_type: "iam_user", iam_groups: ["staff"] },
       samples: { policy_document: '{"Version":"2012-10-17"}', user_path: "/a/" },

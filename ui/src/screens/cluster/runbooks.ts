@@ -177,6 +177,13 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "If it refuses single leases, list them with: tenure read sys/leases type=irrevocable include_child_namespaces=true",
     "Fix the cause. Tenure catches up by itself.",
   ),
+  password_rotation_overdue: runbook(
+    "A password rotation is overdue",
+    "runbooks.md#tenurepasswordrotationoverdue",
+    "Open Static roles in each database engine and namespace, and look for the status Overdue or Pending. In a long list, filter by those words.",
+    "Read the role's last error. If its rotation is pending and it has one user, the served password may no longer work.",
+    "Fix the cause. Tenure retries by itself, unless the rotation window has closed. Rotate password retries at once.",
+  ),
   unleased_database_users: runbook(
     "Database users have lost their leases",
     "monitoring.md#problems",

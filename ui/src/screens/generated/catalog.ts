@@ -2,8 +2,10 @@
 //
 // In a path, "*" is the selected item, "{}" a parameter that the user types, and "{a|b}" a choice.
 // `fields` names the fields to show first; the others are under "More options".
+import type { Tone } from "../../components/controls";
 import type { Backend } from "./backend";
 import type { Operation } from "./openapi";
+import { rotationStatus } from "./rotation";
 
 export interface Task {
   title: string;
@@ -18,6 +20,13 @@ export interface Task {
   wraps?: boolean;
 }
 
+export interface Status {
+  text: string;
+  tone: Tone;
+  /** The item can no longer be used. */
+  isInvalid?: boolean;
+}
+
 export interface Collection {
   title: string;
   noun: string;
@@ -30,11 +39,13 @@ export interface Collection {
   people?: "entities" | "aliases";
   /** Shows MFA methods by name, or adds the people whom an enforcement covers. */
   mfa?: "methods" | "enforcements";
+  /** Adds the rotation state of a static role. */
+  rotates?: boolean;
   /** Where items are created and updated, if not at `item`. False if they cannot be. */
   create?: string | false;
   update?: string | false;
-  /** Returns why an item is no longer valid, given its entry in the list or its read. */
-  status?: (item: Record<string, unknown>) => string | undefined;
+  /** Returns why an item is invalid or needs attention, given its entry in the list or its read. */
+  status?: (item: Record<string, unknown>) => Status | undefined;
   itemTasks?: Task[];
   tasks?: Task[];
 }
@@ -70,6 +81,7 @@ const configuration = (path: string, fields?: string): Settings => ({
   title: "Configuration",
   settings: [{ title: "Configuration", path, fields }],
 });
+const invalid = (text: string): Status => ({ text, tone: "danger", isInvalid: true });
 const credentials: Task = { title: "Generate credentials", path: "creds/*", method: "GET" };
 
 const jwt = [
@@ -143,9 +155,9 @@ export const CATALOG: Record<string, Section[]> = {
       columns: "common_name not_after",
       status: (certificate) =>
         certificate.revocation_time
-          ? "Revoked"
+          ? invalid("Revoked")
           : Date.parse(String(certificate.not_after)) < Date.now()
-            ? "Expired"
+            ? invalid("Expired")
             : undefined,
       itemTasks: [{ title: "Revoke", path: "revoke", fields: "serial_number", danger: true }],
       tasks: [{ title: "Tidy", path: "tidy", fields: "tidy_cert_store tidy_revoked_certs safety_buffer" }],
@@ -213,14 +225,20 @@ export const CATALOG: Record<string, Section[]> = {
       columns: "db_name default_ttl",
       itemTasks: [credentials],
     }),
-    roles("static-roles", "db_name username rotation_period", {
-      title: "Static roles",
-      columns: "db_name username",
-      itemTasks: [
-        { title: "Get credentials", path: "static-creds/*", method: "GET" },
-        { title: "Rotate password", path: "rotate-role/*" },
-      ],
-    }),
+    roles(
+      "static-roles",
+      "db_name username alternate_username rotation_period rotation_schedule rotation_window disable_automated_rotation skip_import_rotation password",
+      {
+        title: "Static roles",
+        columns: "db_name username",
+        rotates: true,
+        status: rotationStatus,
+        itemTasks: [
+          { title: "Get credentials", path: "static-creds/*", method: "GET", fields: "" },
+          { title: "Rotate password", path: "rotate-role/*" },
+        ],
+      },
+    ),
     {
       title: "Connections",
       noun: "connection",

@@ -28,6 +28,7 @@ import { commandFor, label, plainText } from "./field-values";
 import { useIdentityRows } from "./identity-rows";
 import { OperationForm } from "./operation-form";
 import type { Operation } from "./openapi";
+import { NextRotation } from "./rotation-view";
 import { slug, type TabContext } from "./tab-context";
 import { callOf, parametersOf, Result } from "./task";
 
@@ -119,7 +120,7 @@ export function ItemList(props: Props) {
     [
       name,
       plainText(methods?.[name]?.name),
-      status(name),
+      status(name)?.text,
       people.searchText?.(name),
       ...columns.map((column) => plainText(details?.[name]?.[column])),
     ].join(" "),
@@ -132,7 +133,11 @@ export function ItemList(props: Props) {
     <Empty title="Nothing matches">
       <p>
         The filter covers only the columns of this list:{" "}
-        {[collection.noun, people.column?.title ?? [], plainColumns].flat().map(label).join(", ")}.
+        {[collection.noun, people.column?.title ?? [], plainColumns, collection.status ? "status" : []]
+          .flat()
+          .map(label)
+          .join(", ")}
+        .
       </p>
     </Empty>
   );
@@ -164,7 +169,7 @@ export function ItemList(props: Props) {
       label={collection.title}
       rows={rows}
       rowKey={(name) => name}
-      rowClass={(name) => status(name) && "invalid"}
+      rowClass={(name) => (status(name)?.isInvalid ? "invalid" : undefined)}
       columns={[
         {
           title: label(collection.noun),
@@ -186,11 +191,18 @@ export function ItemList(props: Props) {
           optional: index > 0,
           cell: (name: string) => details && <Brief name={column} value={details[name]?.[column]} />,
         })),
-        collection.status !== undefined && {
-          title: "Status",
-          width: "100px",
-          cell: (name) => status(name) && <Badge tone="danger">{status(name)}</Badge>,
-        },
+        expected &&
+          collection.rotates === true && {
+            title: "Next rotation",
+            optional: true,
+            cell: (name) => details?.[name] && <NextRotation role={details[name]} />,
+          },
+        expected &&
+          collection.status !== undefined && {
+            title: "Status",
+            width: "100px",
+            cell: (name) => status(name) && <Badge tone={status(name)?.tone}>{status(name)?.text}</Badge>,
+          },
       ]}
       empty={
         matches ? (

@@ -14,10 +14,10 @@ import type { FieldSpec } from "./openapi";
 
 /** An operation's result is masked, except for these fields. */
 const PUBLIC_RESULT =
-  /^(certificate|signed_key|public_key|issuing_ca|ca_chain|csr|serial_number|ciphertext|signature|hmac|sum|name|username|display_name|path|creation_path|period|accessor|policies|(token|identity)_policies|imported_(issuers|keys)|(issuer|key|entity|lease|canonical|namespace|method)_(id|name|path)|id|alias_identifiers|service_account_(name|namespace)|.*_(time|type|accessor|rotation))$/;
+  /^(certificate|signed_key|public_key|issuing_ca|ca_chain|csr|serial_number|ciphertext|signature|hmac|sum|name|username|display_name|path|creation_path|period|rotation_schedule|accessor|policies|(token|identity)_policies|imported_(issuers|keys)|(issuer|key|entity|lease|canonical|namespace|method)_(id|name|path)|id|alias_identifiers|service_account_(name|namespace)|.*_(time|type|accessor|rotation))$/;
 /** Stored settings are shown, except for these fields and those declared as sensitive. */
 const SECRET_SETTING = /(^|_)(password|secret|secret_key|private_key|token|jwt)$/;
-const DURATION = /(^|_)(ttl|period|duration|interval|leeway)$/;
+const DURATION = /(^|_)(ttl|period|duration|interval|leeway|rotation_window)$/;
 const UNIX_TIME = /^(expiration|generated|not_before|not_after|.*_time)$/;
 
 export interface Display {

@@ -15,6 +15,7 @@ import {
 } from "./field-values";
 import type { FieldSpec, Operation } from "./openapi";
 import { liftedRestrictions } from "./restrictions";
+import { isEditable, REPLACED_FIELDS } from "./rotation";
 
 export type Data = Record<string, unknown>;
 
@@ -46,6 +47,30 @@ function storedValue(field: FieldSpec, data: Data | undefined): unknown {
 /** The server ignores an empty string for some fields, so an emptied one is reset explicitly. */
 function resetValue(field: FieldSpec): unknown {
   return field.default ?? (field.format === "duration" || field.type === "integer" ? 0 : "");
+}
+
+const writesStaticRole = ({ shape }: Operation) => shape === "static-roles/{}";
+
+/** Returns whether a write cannot change this field of the stored object. */
+export function isFixed(operation: Operation, field: string, stored: Data): boolean {
+  if (operation.object?.fixed?.includes(field)) return true;
+
+  return writesStaticRole(operation) && !isEditable(field, stored);
+}
+
+/** Adds an edit, and empties the fields that its value replaces. */
+export function withEdit(
+  operation: Operation,
+  edits: Record<string, Control>,
+  field: string,
+  control: Control,
+): Record<string, Control> {
+  const replaced = (writesStaticRole(operation) && control.value !== "" && REPLACED_FIELDS[field]) || [];
+  const emptied = operation.fields
+    .filter(({ name }) => replaced.includes(name))
+    .map((each) => [each.name, toControl(each, undefined)] as const);
+
+  return { ...edits, ...Object.fromEntries(emptied), [field]: control };
 }
 
 /** Returns how `edits` differ from `base`, and why those that are invalid cannot be sent. */

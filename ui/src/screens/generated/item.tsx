@@ -23,6 +23,8 @@ import { SettingsView } from "./data-view";
 import type { Data } from "./edits";
 import { commandFor, plainText } from "./field-values";
 import { ObjectForm, readObject } from "./object-form";
+import { withoutRotationState } from "./rotation";
+import { RotationCard } from "./rotation-view";
 import { slug, type TabContext } from "./tab-context";
 import { callOf, TaskView } from "./task";
 
@@ -94,9 +96,10 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
     return (
       <>
         {isInherited && <Notice>This method belongs to an ancestor namespace, and can be changed only there.</Notice>}
-        <Card flush>
+        {collection.rotates && <RotationCard role={data} />}
+        <Card flush title={collection.rotates ? "Settings" : undefined}>
           <SettingsView
-            data={data}
+            data={collection.rotates ? withoutRotationState(data) : data}
             owner={kindOfPath(collection.item)}
             declared={updater?.fields ?? []}
             first={`${collection.columns ?? ""} ${collection.fields ?? ""} ${entityId ? "mfa_method_ids" : ""}`}
@@ -151,7 +154,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
     <Page
       title={title}
       crumbs={tab.crumbs}
-      badges={status && <Badge tone="danger">{status}</Badge>}
+      badges={status && <Badge tone={status.tone}>{status.text}</Badge>}
       actions={actions}
       commands={[reading[0] !== undefined && [`Read this ${collection.noun}`, commandFor(reading[0], path)]]}
     >

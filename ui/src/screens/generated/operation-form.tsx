@@ -18,7 +18,16 @@ import { type Enforcement, TARGET_FIELDS, toEnforcement } from "../mfa/coverage"
 import { DeleteNamespace } from "../namespaces/delete";
 import { childPath } from "../namespaces/model";
 import type { Backend } from "./backend";
-import { type Change, type Data, findChanges, liftedByReset, liftedByWrite, planWrite, unchangedFields } from "./edits";
+import {
+  type Change,
+  type Data,
+  findChanges,
+  isFixed,
+  liftedByReset,
+  liftedByWrite,
+  planWrite,
+  unchangedFields,
+} from "./edits";
 import { execute, type Outcome } from "./execute";
 import { commandFor, type Control, type Entry, isSensitive, label, toBody, valueAt } from "./field-values";
 import { FormFields } from "./form-fields";
@@ -226,7 +235,7 @@ export function OperationForm(props: Props) {
   const action = useAction();
   const path = backend.path(operation, input.values);
   const fields = operation.fields.filter(
-    ({ name }) => !(name in fixed) && !(input.base && operation.object?.fixed?.includes(name)),
+    ({ name }) => !(name in fixed) && !(input.base && isFixed(operation, name, input.base)),
   );
   const { changes, problems } = findChanges(fields, input.edits, input.base);
   const edited = changes.length + problems.length > 0;
