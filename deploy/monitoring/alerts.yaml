@@ -168,6 +168,22 @@ groups:
         annotations:
           summary: "Revocations in {{ $labels.job }} are overdue, so revoked credentials may still work."
           runbook: docs/operations/runbooks.md#tenurerevocationbacklog
+      # Only the active node reports this problem. The range keeps the alert firing across a failover.
+      - alert: TenurePasswordRotationOverdue
+        expr: max by (namespace, job) (max_over_time(tenure_problem{kind="password_rotation_overdue"}[2m])) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A static role of {{ $labels.job }} is overdue for its password rotation."
+          runbook: docs/operations/runbooks.md#tenurepasswordrotationoverdue
+      # The range exceeds the longest retry backoff, ten minutes. A short outage leaves it before the alert fires.
+      - alert: TenurePasswordRotationsFailing
+        expr: sum by (namespace, job) (increase(tenure_password_rotation_failures_total[15m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Password rotations in {{ $labels.job }} keep failing."
+          runbook: docs/operations/runbooks.md#tenurepasswordrotationsfailing
       - alert: TenureBackupOverdue
         expr: max by (namespace, job) (tenure_problem{kind="backup_overdue"}) == 1
         for: 5m
@@ -202,7 +218,7 @@ groups:
           tenure_problem{
             kind!~"audit_blocked|audit_records_dropped",
             kind!~"backup_overdue|certificate_expiring|dead_non_voter|dead_voter|disk_nearly_full",
-            kind!~"no_quorum|revocation_backlog|seal_check_failed|seal_provider_failing",
+            kind!~"no_quorum|password_rotation_overdue|revocation_backlog|seal_check_failed|seal_provider_failing",
             kind!~"state_check_failed|state_check_overdue|state_diverged|storage_read_error"
           } == 1
           or (tenure_problem{kind="no_quorum"} == 1

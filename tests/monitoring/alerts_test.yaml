@@ -402,6 +402,47 @@ tests:
               summary: Revocations in tenure are overdue, so revoked credentials may still work.
               runbook: docs/operations/runbooks.md#tenurerevocationbacklog
       - {alertname: TenureRevocationBacklog, eval_time: 26m}
+  # A failover at 15m, after which no node reports the problem for a minute.
+  - interval: 1m
+    input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="password_rotation_overdue"}
+        values: 0x4 1x9 0x29
+      - series: tenure_problem{job="tenure",instance="b",kind="password_rotation_overdue"}
+        values: 0x15 1x8 0x19
+    alert_rule_test:
+      - {alertname: TenurePasswordRotationOverdue, eval_time: 9m}
+      - alertname: TenurePasswordRotationOverdue
+        eval_time: 10m
+        exp_alerts: &rotation_overdue
+          - exp_labels: {job: tenure, severity: warning}
+            exp_annotations:
+              summary: A static role of tenure is overdue for its password rotation.
+              runbook: docs/operations/runbooks.md#tenurepasswordrotationoverdue
+      - {alertname: TenureProblem, eval_time: 14m}
+      - {alertname: TenurePasswordRotationOverdue, eval_time: 16m, exp_alerts: *rotation_overdue}
+      - {alertname: TenurePasswordRotationOverdue, eval_time: 28m}
+  # One failure every ten minutes, the longest backoff, from 5m to 45m. Node a restarts at 20m, and b takes over.
+  - interval: 1m
+    input_series:
+      - series: tenure_password_rotation_failures_total{job="tenure",instance="a"}
+        values: 0x4 1x9 2x4 0x50
+      - series: tenure_password_rotation_failures_total{job="tenure",instance="b"}
+        values: 0x24 1x9 2x9 3x25
+      # A database restarts, and many attempts fail within three minutes.
+      - series: tenure_password_rotation_failures_total{job="brief",instance="a"}
+        values: 0x4 50 70 80x63
+    alert_rule_test:
+      - {alertname: TenurePasswordRotationsFailing, eval_time: 15m}
+      - {alertname: TenurePasswordRotationsFailing, eval_time: 34m}
+      - alertname: TenurePasswordRotationsFailing
+        eval_time: 35m
+        exp_alerts: &rotations_failing
+          - exp_labels: {job: tenure, severity: warning}
+            exp_annotations:
+              summary: Password rotations in tenure keep failing.
+              runbook: docs/operations/runbooks.md#tenurepasswordrotationsfailing
+      - {alertname: TenurePasswordRotationsFailing, eval_time: 54m, exp_alerts: *rotations_failing}
+      - {alertname: TenurePasswordRotationsFailing, eval_time: 61m}
   - interval: 1m
     input_series:
       - series: tenure_problem{job="tenure",instance="a",kind="backup_overdue"}
