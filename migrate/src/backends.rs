@@ -12,15 +12,11 @@ use crate::{
     mounts::Mount,
     record::Record,
     report::{Kind, Outcome},
-    ssh, transit,
+    ssh,
+    static_roles::StaticRoles,
+    transit,
     withdrawal::Withdrawal,
 };
-
-const STATIC_ROLES: (&str, &str) = (
-    "A static role is not copied, because creating it rotates a credential that the source \
-     manages.",
-    "When you move its clients, delete the role on the source and create it in Tenure.",
-);
 
 /// A CIDR block that contains no client.
 const NO_CLIENT: &str = "0.0.0.0/32";
@@ -112,12 +108,7 @@ impl Contents<'_> {
                     .await;
                 transit::copy(migration, mount).await;
             }
-            Adapter::Database => {
-                self.each(Kind::Settings, "config/", database::connection)
-                    .await;
-                self.roles("roles/", fields::unchanged).await;
-                self.report("static-roles/", STATIC_ROLES).await;
-            }
+            Adapter::Database => self.copy_database().await,
             Adapter::AwsEngine => {
                 self.settings("config/root", None, fields::aws_config).await;
                 self.settings("config/lease", None, fields::unchanged).await;
@@ -175,6 +166,18 @@ impl Contents<'_> {
                 self.roles("certs/", fields::role).await;
             }
         }
+    }
+
+    async fn copy_database(&self) {
+        let static_roles = StaticRoles::list(self.migration, self.mount).await;
+        let connection = |migration: &Migration, record: &mut Record| {
+            static_roles.keep_allowed(record);
+            database::connection(migration, record)
+        };
+
+        self.each(Kind::Settings, "config/", connection).await;
+        self.roles("roles/", fields::unchanged).await;
+        Box::pin(static_roles.copy()).await;
     }
 
     async fn copy_pki(&self) {
@@ -403,7 +406,12 @@ impl Contents<'_> {
     }
 
     /// Copies each object in a directory.
-    async fn each(&self, kind: Kind, directory: &str, adapt: Adapt) {
+    async fn each(
+        &self,
+        kind: Kind,
+        directory: &str,
+        adapt: impl Fn(&Migration, &mut Record) -> Result<bool>,
+    ) {
         let migration = self.migration;
         let resource = self.resource(directory);
         let directory = format!("{}{directory}", self.mount.path);

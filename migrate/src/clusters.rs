@@ -112,11 +112,12 @@ async fn open_root(mut target: Target) -> Result<(Target, Zeroizing<String>), Se
     let version = check_cluster_version(&target).await?;
     target.supports_mfa = version >= u64::from(ClusterVersion::V7.get());
     target.supports_namespaces = version >= u64::from(ClusterVersion::V8.get());
+    target.supports_adoption = version >= u64::from(ClusterVersion::V9.get());
     Ok((target, key))
 }
 
-/// Like [`open_root`], for a namespace. Its existence proves the cluster version, which its own
-/// tokens cannot read.
+/// Like [`open_root`], for a namespace. Its existence proves cluster version 8. Its own tokens
+/// cannot read the exact version.
 async fn open_namespace(
     root: &Target,
     path: &str,
@@ -141,6 +142,10 @@ async fn open_namespace(
              proxy removes or replaces the X-Vault-Namespace header"
         )));
     }
+
+    let version = check_cluster_version(root).await.ok();
+    target.supports_adoption =
+        version.is_none_or(|version| version >= u64::from(ClusterVersion::V9.get()));
     Ok((target, key))
 }
 

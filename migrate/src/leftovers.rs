@@ -14,6 +14,7 @@ use crate::{
     record::fingerprint,
     report::Level,
     state::Entry,
+    static_roles,
 };
 
 /// A directory whose objects are not copied, with the problem and the remedy.
@@ -63,6 +64,8 @@ const HEADERS: &str = "sys/config/auditing/request-headers";
 const BUILT_IN_HEADERS: [&str; 3] = ["correlation-id", "user-agent", "x-correlation-id"];
 const DELETED: &str =
     "It was deleted on the source after it was copied, and still exists in Tenure.";
+const HAS_STATIC_ROLES: &str =
+    "Keep it in Tenure: its static roles may hold the only copies of their passwords.";
 const OTHER_MFA: (&str, &str) = (
     "Tenure has no Duo, Okta or PingID methods.",
     "Use a TOTP method, or an OIDC provider that enforces MFA.",
@@ -252,11 +255,7 @@ pub(crate) async fn handle_deleted(migration: &Migration, mounts: &[Mount]) {
                 "Its original was not found, but may be in a namespace that this run did not copy.",
                 "-prune keeps it. If its restrictions are no longer needed, delete it in Tenure.",
             ),
-            None if name.ends_with('/') && !has_mount => migration.differs(
-                name,
-                "The mount no longer exists on the source.",
-                "If it is no longer needed, disable it in Tenure.",
-            ),
+            None if name.ends_with('/') && !has_mount => report_deleted_mount(migration, name),
             None if mounts.iter().any(is_in_transit) => {
                 migration
                     .step(name, report_deleted_key(migration, name))
@@ -282,6 +281,16 @@ pub(crate) async fn handle_deleted(migration: &Migration, mounts: &[Mount]) {
         .await;
 }
 
+fn report_deleted_mount(migration: &Migration, path: &str) {
+    let remedy = if static_roles::has_adopted_under(migration, path) {
+        HAS_STATIC_ROLES
+    } else {
+        "If it is no longer needed, disable it in Tenure."
+    };
+
+    migration.differs(path, "The mount no longer exists on the source.", remedy);
+}
+
 /// Reports a namespace that only Tenure still has. Nothing in it is pruned.
 async fn report_deleted_namespace(migration: &Migration, path: &str) -> Result<()> {
     let name = path.trim_start_matches(NAMESPACES);
@@ -293,8 +302,11 @@ async fn report_deleted_namespace(migration: &Migration, path: &str) -> Result<(
 
     if migration.source.read(path).await?.is_none() && migration.target.read(path).await?.is_some()
     {
-        let remedy =
-            "-prune deletes no namespaces. If it is no longer needed, delete it in Tenure.";
+        let remedy = if static_roles::has_adopted_under(migration, &child) {
+            HAS_STATIC_ROLES
+        } else {
+            "-prune deletes no namespaces. If it is no longer needed, delete it in Tenure."
+        };
         migration.differs(&child, DELETED, remedy);
     }
     Ok(())
@@ -338,6 +350,12 @@ async fn handle_one(
         {
             let remedy = "-prune keeps it, because it covers logins to an auth method that only \
                 Tenure has. If they no longer need MFA, delete it in Tenure.";
+            migration.differs(name, DELETED, remedy);
+            return Ok(());
+        }
+
+        if static_roles::is_in_use(migration, mounts, name).await? {
+            let remedy = "Keep it in Tenure, where a static role uses it. -prune keeps it too.";
             migration.differs(name, DELETED, remedy);
             return Ok(());
         }

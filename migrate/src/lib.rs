@@ -50,6 +50,7 @@ mod source;
 mod ssh;
 mod stages;
 mod state;
+mod static_roles;
 mod system_settings;
 mod target;
 mod transit;

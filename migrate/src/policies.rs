@@ -25,7 +25,7 @@ use crate::{
 
 /// The directory of ACL policies.
 pub(crate) const ACL: &str = "sys/policies/acl/";
-const PASSWORD: &str = "sys/policies/password/";
+pub(crate) const PASSWORD: &str = "sys/policies/password/";
 /// The rule of Tenure's `default` policy that a customized one from Vault lacks.
 const WATCH_RULE: &str = "
 # Allow a token to watch its own leases.

@@ -149,16 +149,7 @@ impl Record {
             }
         };
 
-        let entry = migration
-            .rehearsal
-            .as_deref()
-            .filter(|_| outcome.is_write())
-            .unwrap_or(migration)
-            .state
-            .get(&self.name);
-        for warning in entry.unwrap_or_default().warnings {
-            migration.report_warning(&self.name, &warning);
-        }
+        report_warnings(migration, &self.name, outcome);
 
         let id = current.map(|fields| text(&fields, "id").to_owned());
         Ok((outcome, id.filter(|id| !id.is_empty())))
@@ -356,6 +347,22 @@ impl Record {
         } else {
             Err(Error::not_verified(&differences))
         }
+    }
+}
+
+/// Reports the warnings that Tenure returned when an object was last written or, in a dry run,
+/// would return.
+pub(crate) fn report_warnings(migration: &Migration, name: &str, outcome: Outcome) {
+    let entry = migration
+        .rehearsal
+        .as_deref()
+        .filter(|_| outcome.is_write())
+        .unwrap_or(migration)
+        .state
+        .get(name);
+
+    for warning in entry.unwrap_or_default().warnings {
+        migration.report_warning(name, &warning);
     }
 }
 

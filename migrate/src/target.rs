@@ -22,6 +22,8 @@ pub(crate) struct Target {
     pub supports_mfa: bool,
     /// Whether its cluster version allows namespaces.
     pub supports_namespaces: bool,
+    /// Whether its cluster version allows a static role to adopt a password. True if unknown.
+    pub supports_adoption: bool,
     /// The namespace's path from Tenure's root.
     pub namespace: String,
 }
@@ -33,6 +35,7 @@ impl Target {
             is_writable: false,
             supports_mfa: false,
             supports_namespaces: false,
+            supports_adoption: false,
             namespace: String::new(),
         }
     }

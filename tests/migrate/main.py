@@ -71,7 +71,8 @@ def check_findings(report: Report, kind: str) -> None:
         "totp/keys/alice", "transit/keys/sealed-in", "transit/keys/disabled",
     }
     if kind != "tenure":
-        not_copied |= {"rabbitmq/", "database/static-roles/fixed"}
+        not_copied.add("rabbitmq/")
+        same(report.paths("differs", "next rotates"), {"database/static-roles/fixed"})
     same(not_copied - report.paths("not_copied"), set(), "unreported")
     assert report.paths("not_copied", "private key"), "the CA is not reported"
     same(report.paths("differs", "associated_data"), {"transit/keys/convergent"})
@@ -195,8 +196,7 @@ def main(binary: str, kind: str, source_binary: str, count: int) -> None:
             for path, body, expected in checks:
                 same(target.call("POST", path, body)["data"], expected, f"{path} {body}")
             same(data(target, "transit/keys/backed-up")["min_available_version"], 0)
-            same(target.request("GET", "database/static-roles/fixed")[0], 404)
-            assert not postgres or postgres.lets_in("app", data(source, "database/static-creds/fixed")["password"])
+            assert not postgres or postgres.lets_in("app", data(target, "database/static-creds/fixed")["password"])
             state = next((home / ".tenure-migrate").iterdir()).read_text()
             assert not any(secret in state for secret in migrate.secrets)
         with stage("the application, with a new address and secret ID"):

@@ -37,6 +37,9 @@ access than on the source.
 TOTP methods and login enforcements are copied, and the report lists who must enroll again. Logins
 that would lose their second factor are withheld, even if -exclude skips their enforcement.
 
+A database static role is copied with its current password, and with automatic rotation off. The
+copy works until the source next rotates it. The report gives that time, and the steps of the handover.
+
 If the source is an open snapshot, -only is required, and nothing that exists in Tenure is changed.
 The flags -overwrite, -overwrite-path and -prune are then rejected. Nothing is written if a namespace
 has been replaced by another with the same name, unless -confirm-namespace names it.
@@ -80,7 +83,8 @@ struct CopyArgs {
     confirm_namespace: Vec<String>,
 
     /// Also replace objects that were created, changed or deleted in Tenure. Mounts, transit key
-    /// versions and credentials that you wrote are never replaced
+    /// versions, credentials that you wrote and passwords that Tenure rotated are never
+    /// replaced
     #[arg(long)]
     overwrite: bool,
 
@@ -90,7 +94,7 @@ struct CopyArgs {
     overwrite_path: Vec<String>,
 
     /// Delete unchanged copies of objects that have since been deleted on the source, except
-    /// namespaces, mounts, transit keys and MFA methods
+    /// namespaces, mounts, transit keys, MFA methods and static roles
     #[arg(long)]
     prune: bool,
 
