@@ -227,6 +227,85 @@ impl PendingRequest {
     }
 }
 
+/// Links work that a background task resumes after an interruption to the request that started it.
+/// The task that completes the work saves the request's response, so a retry does not repeat it.
+///
+/// The link is a pending idempotency record under a hash that no request has. It holds the request's
+/// fingerprint, and its hash followed by its response.
+pub struct WorkLink(RequestHash);
+
+impl WorkLink {
+    /// Creates the link of the work with this unique name.
+    pub fn new(view: &View<'_>, name: &[u8]) -> Self {
+        Self(view.barrier().work_hash(name))
+    }
+
+    /// Stores the link from cluster version 9, in the request's first transaction. It replaces that
+    /// of an earlier request.
+    pub fn store(
+        &self,
+        view: &View<'_>,
+        txn: &mut Txn,
+        request: &PendingRequest,
+        now: UnixMillis,
+        random: &mut dyn Random,
+    ) -> Result<(), BarrierError> {
+        if !cluster_version::is_at_least(view, ClusterVersion::V9) {
+            return Ok(());
+        }
+
+        let response = [
+            request.key.hash.as_bytes(),
+            &request.response.bytes.expose()[..],
+        ];
+        let row = DedupeRecord {
+            fingerprint: request.key.fingerprint,
+            response: Secret::new(response.concat()),
+            expires: now.saturating_add_ms(DEDUPE_WINDOW_MS),
+            wrapped: request.response.wrapped,
+            pending: true,
+            attempt: None,
+        };
+
+        let key = RequestKey {
+            hash: self.0,
+            ..request.key
+        };
+        key.write(view, txn, &row, random)
+    }
+
+    /// Deletes the link, and returns its request.
+    pub fn take(
+        &self,
+        view: &View<'_>,
+        txn: &mut Txn,
+    ) -> Result<Option<PendingRequest>, ReadError> {
+        let Some(row) = view.get::<Dedupes>(&self.0)? else {
+            return Ok(None);
+        };
+        txn.delete::<Dedupes>(&self.0);
+
+        Ok(Self::to_request(&row.value))
+    }
+
+    fn to_request(link: &DedupeRecord) -> Option<PendingRequest> {
+        let (hash, response) = link
+            .response
+            .expose()
+            .split_at_checked(RequestHash::BYTES)?;
+
+        let key = RequestKey {
+            hash: RequestHash::from_slice(hash)?,
+            fingerprint: link.fingerprint,
+        };
+        let response = SavedResponse {
+            bytes: Secret::new(response.to_vec()),
+            wrapped: link.wrapped,
+        };
+        Some(PendingRequest::new(key, response, link.expires))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

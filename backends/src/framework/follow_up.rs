@@ -5,9 +5,9 @@ use std::fmt;
 
 use tenure_core::{
     barrier::NameChain,
-    dedupe::PendingRequest,
+    dedupe::{PendingRequest, WorkLink},
     lease::credential::RevocationTarget,
-    state::{ConnectionKey, IssueAttempt},
+    state::{ConnectionKey, IssueAttempt, View},
     types::{MountId, UnixMillis},
 };
 
@@ -56,6 +56,14 @@ impl AfterCommit {
             _ => return false,
         }
         true
+    }
+
+    /// Returns the link for a follow-up that the active node resumes if it is interrupted.
+    pub fn work_link(&self, view: &View<'_>) -> Option<WorkLink> {
+        match &self.follow_up {
+            Some(FollowUp::Rotate(rotation)) => Some(rotation.target.work_link(view)),
+            _ => None,
+        }
     }
 
     fn credential(&self) -> Option<&PendingCredential> {
@@ -189,6 +197,16 @@ pub struct RotationTarget {
     pub name: String,
 }
 
+impl RotationTarget {
+    /// Returns the link to the request that started this password's unfinished rotation.
+    pub fn work_link(&self, view: &View<'_>) -> WorkLink {
+        let kind = [u8::from(self.is_root)];
+        let name = [self.mount.as_bytes(), &kind[..], self.name.as_bytes()];
+
+        WorkLink::new(view, &name.concat())
+    }
+}
+
 /// The outcome of an attempt to rotate a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RotationOutcome {
@@ -227,7 +245,8 @@ pub enum RotationStatus {
     Idle,
     /// The stored password is in effect, and a rotation is due.
     Due,
-    /// A static role's new password may be in effect, and will be set again.
+    /// A static role's new password may be in effect. Unless the first attempt is rejected, it is set
+    /// again until that succeeds.
     Pending,
     /// Like `Pending`, for the user of a static role that is not served.
     SwitchPending,
@@ -248,12 +267,12 @@ impl fmt::Display for RotationStatus {
             Self::Idle => "the password is unchanged",
             Self::Due => "the password is unchanged, but a rotation is due, so retries continue",
             Self::Pending => {
-                "the password may have changed or may still change, because retries continue until \
-                 the rotation completes"
+                "the password may have changed or may still change, because retries continue while \
+                 the role reports rotation_pending"
             }
             Self::SwitchPending => {
-                "the served credential stays valid, and retries continue until the role switches \
-                 users, so the request need not be repeated"
+                "the served credential stays valid, but the role may still switch users, so read it \
+                 before you repeat the request"
             }
             Self::Unverified => {
                 "the password may have changed, so Tenure stores the old and the new one until a \

@@ -239,6 +239,15 @@ impl Barrier {
         )
     }
 
+    /// Returns the hash of resumable work. It takes the place of a request's, with a caller that no
+    /// token has.
+    pub fn work_hash(&self, name: &[u8]) -> RequestHash {
+        RequestHash(
+            self.dedupe
+                .hash(Domain::Request, &[&[0; TokenHash::BYTES], name]),
+        )
+    }
+
     /// Returns the fingerprint that binds a request ID to its method and raw body.
     pub fn request_fingerprint(&self, caller: &TokenHash, method: &str, body: &[u8]) -> [u8; 32] {
         self.dedupe

@@ -422,6 +422,9 @@ impl Pipeline {
             // The record stays pending until the external system has created the credential.
             let until = now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
             let pending = PendingRequest::new(key.clone(), response.clone(), until);
+            if let Some(link) = planned.after_commit.work_link(view) {
+                link.store(view, &mut planned.txn, &pending, now, &mut SystemRandom)?;
+            }
             if planned.after_commit.defer_idempotency_record(&pending) {
                 pending.begin(view, &mut planned.txn, attempt, &mut SystemRandom)?
             } else {

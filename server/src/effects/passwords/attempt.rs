@@ -91,12 +91,16 @@ async fn attempt(
         result,
         DatabaseOutcome::Done | DatabaseOutcome::PartlyDone(_)
     );
+    let is_incomplete_switch = matches!(result, DatabaseOutcome::PartlyDone(_))
+        && rotation.status_if_interrupted == RotationStatus::SwitchPending;
 
     // `probes` is set if only logging in with the old and the new password can show which one is in
     // effect.
     let outcome = match (&rotation.probes, statement_outcome) {
         (_, ChangeOutcome::NoEffect) => RotationOutcome::NotApplied,
         (_, ChangeOutcome::Interrupted) => RotationOutcome::Pending,
+        // The statements that did not run may be needed for a login, so do not switch users yet.
+        (None, ChangeOutcome::Finished) if is_incomplete_switch => RotationOutcome::Unknown,
         (None, ChangeOutcome::Finished) if is_done => RotationOutcome::Changed,
         (None, ChangeOutcome::Finished) => RotationOutcome::NotApplied,
         (Some(probes), ChangeOutcome::Finished) => {
@@ -146,8 +150,17 @@ async fn record_outcome(
         *status.lock().unwrap_or_else(PoisonError::into_inner) = recorded;
         let mut txn = txn.unwrap_or_default();
 
-        match &rotation.request {
-            Some(request) if is_success && recorded.is_some() => {
+        // If this attempt ends the rotation, it also responds for an interrupted request.
+        let has_ended = recorded.is_some_and(|status| !status.may_be_applied());
+        let linked = if has_ended {
+            let link = rotation.target.work_link(context.view);
+            link.take(context.view, &mut txn)?
+        } else {
+            None
+        };
+
+        match rotation.request.as_ref().or(linked.as_ref()) {
+            Some(request) if is_success && has_ended => {
                 let result = request.response.clone();
                 request.finish(context.view, &mut txn, result, context.now, random)?;
             }
@@ -179,9 +192,13 @@ fn to_caller_result(
     outcome: RotationOutcome,
 ) -> Result<(), Error> {
     match result {
-        DatabaseOutcome::PartlyDone(problem) => Err(rejection(&format!(
-            "{problem}; an earlier statement has changed the password, and Tenure has stored it"
-        ))),
+        DatabaseOutcome::PartlyDone(problem)
+            if rotation.status_if_interrupted != RotationStatus::SwitchPending =>
+        {
+            Err(rejection(&format!(
+                "{problem}; an earlier statement has changed the password, and Tenure has stored it"
+            )))
+        }
         _ if outcome == RotationOutcome::Changed => Ok(()),
         DatabaseOutcome::Done if rotation.call.operation != DatabaseOperation::LogIn => {
             Err(rejection("failed to log in with the new password"))
