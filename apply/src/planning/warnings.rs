@@ -95,12 +95,11 @@ pub(crate) fn for_changes(
             )
         }));
 
-        let is_adopted = resource
+        let adoption = resource
             .adopts_if
-            .is_some_and(|field| change.after.contains_key(field));
+            .filter(|(field, _)| change.after.contains_key(field));
         let effect = match (&change.before, &change.object) {
-            (None, _) if is_adopted => None,
-            (None, _) => resource.on_create,
+            (None, _) => adoption.map(|(_, warning)| warning).or(resource.on_create),
             (_, None) if is_mount => {
                 Some("its contents are deleted, and its leases and tokens revoked")
             }
@@ -121,7 +120,11 @@ pub(crate) fn for_changes(
             _ if is_moved => Some("its password is sent to the new address"),
             _ if is_resent => Some(resource.on_resend),
             _ if callers.contains(&address.key()) => Some("the caller's own access depends on it"),
-            _ => resource.on_update,
+            _ if resource.on_update_of.is_empty() => resource.on_update,
+            _ => resource.on_update.filter(|_| {
+                let mut changed = change.changed_fields();
+                changed.any(|field| resource.on_update_of.contains(&field.name))
+            }),
         };
         warnings.extend(effect.map(|effect| format!("{address}: {effect}")));
 

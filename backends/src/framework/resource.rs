@@ -93,12 +93,15 @@ pub struct Resource {
     pub absent_error: Option<&'static str>,
     /// The side effect of creating the object.
     pub on_create: Option<&'static str>,
-    /// The boolean field with which creating the object has no side effect.
-    pub adopts_if: Option<&'static str>,
+    /// A boolean field with which creating the object has no side effect, and the warning that
+    /// applies instead.
+    pub adopts_if: Option<(&'static str, &'static str)>,
     /// The side effect of sending an existing object's secrets again.
     pub on_resend: &'static str,
     /// The side effect of updating the object.
     pub on_update: Option<&'static str>,
+    /// If not empty, `on_update` applies only if one of these fields changes.
+    pub on_update_of: FieldNames,
 }
 
 impl Resource {
@@ -131,6 +134,7 @@ impl Resource {
             adopts_if: None,
             on_resend: "its stored secrets are overwritten, even if they were rotated",
             on_update: None,
+            on_update_of: &[],
         }
     }
 

@@ -154,10 +154,23 @@ pub(super) fn rotation_pending_error() -> RequestError {
     )
 }
 
+/// Rejects custom statements that cannot set the new password. With a mistyped placeholder, the
+/// database would make that text the password.
+pub(super) fn check_sets_password(templates: &[String]) -> Result<(), RequestError> {
+    let statements = statement_list::decode(templates);
+    if statements.is_empty() || statements.iter().any(|sql| sql.contains("{{password}}")) {
+        return Ok(());
+    }
+
+    Err(RequestError::invalid(
+        "the rotation statements do not contain {{password}}",
+    ))
+}
+
 /// Returns the statements that set a user's password.
 ///
 /// # Errors
-/// Fails if the user name is not safe to substitute into SQL.
+/// Fails if the user name is not safe to substitute into SQL, or the statements set no password.
 pub(super) fn set_password(
     connection: &Connection,
     (templates, name): (&[String], &str),
@@ -167,6 +180,8 @@ pub(super) fn set_password(
         .plugin()
         .check_username(name)
         .map_err(|problem| RequestError::argument("username", problem))?;
+    check_sets_password(templates)?;
+
     Ok(Statements {
         templates: statement_list::decode(templates),
         name: name.to_owned(),

@@ -104,7 +104,18 @@ const CONFIGURATION: Configuration = Configuration {
             references: &[("db_name", "config")],
             secrets: Some(&[("password", "skip_import_rotation")]),
             on_resend: "its password is replaced, unless Tenure has rotated it",
-            adopts_if: Some("skip_import_rotation"),
+            on_update: Some(
+                "if rotation is enabled and overdue by the new settings, the password is rotated at once",
+            ),
+            on_update_of: &[
+                "rotation_period",
+                "rotation_window",
+                "disable_automated_rotation",
+            ],
+            adopts_if: Some((
+                "skip_import_rotation",
+                "its password is not verified, and must be the current one of its username",
+            )),
             on_create: Some(
                 "the database user's password is rotated at once, so its current password stops working",
             ),

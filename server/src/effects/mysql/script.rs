@@ -20,6 +20,8 @@ pub(super) struct Statement<'a> {
     /// Each token is a quoted string, a comment or one other character.
     tokens: Vec<&'a str>,
     has_backslash_escapes: bool,
+    /// Whether an earlier statement may have put the password in a variable or a table.
+    can_read_password: bool,
 }
 
 /// Returns the length of the token at the start of `sql`.
@@ -74,9 +76,20 @@ pub(super) fn split(templates: &[String], has_backslash_escapes: bool) -> Vec<St
         statements.extend(tokens.split(|token| *token == ";").map(|tokens| Statement {
             tokens: tokens.to_vec(),
             has_backslash_escapes,
+            can_read_password: false,
         }));
     }
     statements.retain(|statement| !statement.normalized().is_empty());
+
+    let mut is_readable = false;
+    for statement in &mut statements {
+        statement.can_read_password = is_readable;
+
+        let only_sets_it =
+            statement.starts_with(&["create user", "alter user", "set password", "grant"]);
+        is_readable |= statement.has_password() && !only_sets_it;
+    }
+
     statements
 }
 
@@ -205,8 +218,7 @@ impl Statement<'_> {
         let Err(mut error) = session.run(&sql, deadline).await else {
             return Ok(());
         };
-        // An earlier statement can put the password in a variable that this one prepares or runs.
-        if self.has_password() || self.is_indirect() || self.starts_with(&["prepare"]) {
+        if self.has_password() || self.can_read_password || self.is_indirect() {
             error = redact_password(error, values);
         }
         Err(error.map_message(|problem| format!("statement {}: {problem}", index + 1)))

@@ -8,7 +8,8 @@ use super::{
 };
 use crate::engines::kv_watch::{open, read_events, write};
 use crate::operations::monitoring::{metric, wait_for_metric};
-use crate::{TestResult, run};
+use crate::support::guides;
+use crate::{TestResult, run, single_node};
 
 const ROTATE_ROOT_PATH: &str = "db/rotate-root/pg";
 const ROLE: &str = "db/static-roles/report";
@@ -246,6 +247,62 @@ fn an_adopted_password_is_pushed_and_has_a_ttl_only_if_a_rotation_is_planned() {
 
         let window = scheduled.rotation_window.map(|window| window.seconds);
         ensure!(window == Some(7_200), "{window:?}");
+        Ok(())
+    });
+}
+
+/// Repeating the rotation would invalidate the credential that was served until a moment ago.
+#[test]
+#[ignore = "system: other programs"]
+fn a_retry_does_not_repeat_a_rotation_that_was_resumed() {
+    run(async |scenario| {
+        let (mut cluster, database, mut http) =
+            with_single_server::<Postgres>(scenario, ("1h", "1h")).await?;
+        database.prepare_rotations()?;
+
+        let mut role = adoption();
+        role["alternate_username"] = json!("report_b");
+        role["rotation_statements"] = json!(Postgres::SLOW_ROTATION);
+        http.write(ROLE, role).await?.must_be(204)?;
+
+        let token = cluster.root().expose().to_owned();
+        let headers = format!("x-vault-token: {token}\r\nx-tenure-request-id: once\r\n");
+        let path = "/v1/db/rotate-role/report";
+        let (first, killed) = tokio::join!(http.send("POST", path, &headers, ""), async {
+            wait_for_slow_statement(&database).await?;
+            cluster.node_mut(0)?.kill();
+            TestResult::Ok(())
+        });
+        killed?;
+        precondition!(first.is_err(), "the rotation finished before the kill: {first:?}");
+
+        cluster.restart(0).await?;
+        cluster.unseal(0).await?;
+        let mut http = Http::connect(&cluster, 0, &token).await?;
+        wait_until("the rotation is resumed", DB_TIMEOUT, async || {
+            let role = http.read(ROLE).await?;
+            ensure!(role.text("/data/current_username")? == "report_b", "{role:?}");
+            Ok(())
+        })
+        .await?;
+
+        http.send("POST", path, &headers, "").await?.must_be(200)?;
+
+        ensure!(database.can_log_in("report", "first"), "the retry rotated again");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "system: other programs"]
+fn runbooks_repair_a_tenants_rotations_and_a_leak() {
+    run(async |scenario| {
+        let database = Postgres::launch(scenario)?;
+        let cluster = single_node(scenario).await?;
+
+        let drill = include_str!("../../../docs/drills/password-rotation.md");
+        let address = database.address.to_string();
+        guides::run_commands(&cluster, scenario, drill, &[("DATABASE", &address)]).await?;
         Ok(())
     });
 }

@@ -47,9 +47,12 @@ impl StaticRole {
 
         if is_new {
             if !self.skip_import_rotation {
-                let problem = "requires skip_import_rotation=true; without it, the password is \
-                               rotated at once";
-                return Err(RequestError::argument(field.name, problem));
+                let problem =
+                    "must be true if password is set; set both to adopt a password, or neither";
+                return Err(RequestError::argument(
+                    Self::FIELD.skip_import_rotation.name,
+                    problem,
+                ));
             }
             self.check_connection(name, &Connection::load(request, &self.db_name)?)?;
         } else if !self.has_adopted_password() {

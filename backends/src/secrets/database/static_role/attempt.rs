@@ -33,7 +33,7 @@ impl StaticRole {
         self.check_connection(name, connection)?;
 
         let now = scope.context.now;
-        if !self.is_pending() && is_at_least(scope.context.view, ClusterVersion::V9) {
+        if self.pending_since_ms == 0 && is_at_least(scope.context.view, ClusterVersion::V9) {
             self.pending_since_ms = now.get();
         }
 

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tenure_core::{request_error::RequestError, state::SecretOperation, types::UnixMillis};
 
-use super::StaticRole;
+use super::{StaticRole, users::authorize_second_user};
 use crate::{
     backend::Reply,
     database::{DatabaseCall, DatabaseOperation},
@@ -15,7 +15,10 @@ use crate::{
     json::time,
     request::{Request, Scope},
     secrets::database::{
-        change::rotation_pending_error, connection::Connection, credential_config, role::Role,
+        change::{check_sets_password, rotation_pending_error},
+        connection::Connection,
+        credential_config,
+        role::Role,
         unsupported,
     },
 };
@@ -25,8 +28,6 @@ pub const READ_FIELDS: &[Field] = &[unsupported::READ_SNAPSHOT];
 
 const MAY_BE_REPLACED: &str = "A rotation has not completed, so the database may already reject \
     this password. Read it again shortly.";
-const PREVIOUS_STILL_WORKS: &str = "The role has two users, so the previous credential works until \
-    the next rotation. After a leak, rotate twice.";
 const ROTATES_NOW: &str = "A rotation is due, so the password changes now.";
 
 pub fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
@@ -104,6 +105,12 @@ pub fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
     }
     role.check_timing()?;
+    if request.is_given(&StaticRole::FIELD.rotation_statements) {
+        check_sets_password(&role.rotation_statements)?;
+    }
+    if !is_new && old_alternate.is_empty() && role.has_two_users() {
+        authorize_second_user(request, name)?;
+    }
     role.check_alternate(request, name, &old_alternate)?;
 
     let config = StaticRole::FIELD.password_policy;
@@ -195,7 +202,7 @@ pub fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.put(name, &role)?;
 
     Ok(Reply {
-        warnings: Vec::from_iter(role.alternates().then(|| PREVIOUS_STILL_WORKS.to_owned())),
+        warnings: Vec::from_iter(role.switch_warning()),
         ..Reply::default()
     })
 }
@@ -210,27 +217,30 @@ fn start_rotation(
     name: &str,
     role: &mut StaticRole,
 ) -> Result<(), RequestError> {
-    let connection = Connection::load(request, &role.db_name)?;
-    connection.check_role(name)?;
-
     let now = request.context.now;
     let status = role.status(now);
+    let with_status = |error: RequestError| {
+        let message = format!("{}; {status}", error.message);
+        error.with_message(message)
+    };
+
     let change = role.change.as_ref();
     if change.is_some_and(|change| change.is_in_flight(now)) {
-        let message = format!("a password rotation is in progress; {status}");
-        return Err(rotation_pending_error().with_message(message));
+        let error = rotation_pending_error().with_message("a password rotation is in progress");
+        return Err(with_status(error));
     }
+
+    let connection = Connection::load(request, &role.db_name).map_err(with_status)?;
+    connection.check_role(name).map_err(with_status)?;
 
     let login = DatabaseCall {
         server: connection.server(request, &role.db_name),
         operation: DatabaseOperation::LogIn,
     };
-    if let Err(error) = request.call_database(login)?.check() {
-        let message = format!("{}; {status}", error.message);
-        return Err(error.with_message(message));
-    }
+    request.call_database(login)?.check().map_err(with_status)?;
 
-    let rotation = role.begin(&request.scope, name, &connection, request.random)?;
+    let rotation = role.begin(&request.scope, name, &connection, request.random);
+    let rotation = rotation.map_err(with_status)?;
     request.follow_up(FollowUp::Rotate(Box::new(rotation)));
     Ok(())
 }

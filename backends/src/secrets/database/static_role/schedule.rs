@@ -14,6 +14,15 @@ use crate::{fields::Field, limits::ROTATION_SCHEDULE_BYTES_MAX};
 const SYNTAX: &str = "must have five fields (minute, hour, day of month, month, day of week), such \
     as \"30 3 * * SUN\"";
 
+/// The name and the values of each field.
+const FIELDS: [(&str, &str); 5] = [
+    ("minute", "0 to 59"),
+    ("hour", "0 to 23"),
+    ("day of month", "1 to 31"),
+    ("month", "1 to 12 or JAN to DEC"),
+    ("day of week", "0 to 7 or SUN to SAT"),
+];
+
 /// Validates a schedule that a request sets. An empty one is no schedule.
 pub(super) fn check(field: &Field, schedule: String) -> Result<String, RequestError> {
     if schedule.is_empty() {
@@ -63,17 +72,22 @@ fn parse(schedule: &str) -> Result<Cron, String> {
         return Err("does not support the modifiers L, W, # and +".to_owned());
     }
 
-    let pattern = [minute, hour, unless_any(day), month, unless_any(weekday)].join(" ");
+    // Check each field on its own, because the parser's errors do not name it.
     let parser = CronParser::builder().sloppy_ranges(true).build();
-    parser.parse(&pattern).map_err(|error| {
-        let cause = match error {
-            CronError::InvalidPattern(cause)
-            | CronError::IllegalCharacters(cause)
-            | CronError::ComponentError(cause) => cause,
-            other => other.to_string(),
-        };
-        format!("is not a valid cron expression: {cause}")
-    })
+    for (index, value) in [minute, hour, day, month, weekday].into_iter().enumerate() {
+        let mut alone = ["*"; 5];
+        alone[index] = value;
+
+        if parser.parse(&alone.join(" ")).is_err() {
+            let (name, values) = FIELDS[index];
+            return Err(format!(
+                "has an invalid {name}, {value}; use {values}, with lists, ascending ranges and steps"
+            ));
+        }
+    }
+
+    let pattern = [minute, hour, unless_any(day), month, unless_any(weekday)].join(" ");
+    parser.parse(&pattern).map_err(|error| error.to_string())
 }
 
 /// Removes a leading time zone, which must be UTC.
@@ -180,9 +194,10 @@ mod tests {
             (" ", "five fields"),
             ("@daily", "five fields"),
             ("0 0 0 * * *", "five fields"),
-            ("61 * * * *", "not a valid cron"),
-            ("*/0 * * * *", "not a valid cron"),
-            ("0 0 * * SUNDAY", "not a valid cron"),
+            ("61 * * * *", "invalid minute, 61"),
+            ("0 0 *,99 * *", "invalid day of month"),
+            ("*/0 * * * *", "invalid minute"),
+            ("0 0 * * SUNDAY", "invalid day of week"),
             ("0 0 L * *", "modifiers"),
             ("0 0 * * 5#2", "modifiers"),
             ("TZ=Asia/Tokyo 0 0 * * *", "UTC"),

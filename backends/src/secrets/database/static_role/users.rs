@@ -2,7 +2,13 @@
 //! not served, and the commit that records its success switches to that user. The served credential
 //! is therefore valid however the rotation ends.
 
-use tenure_core::request_error::RequestError;
+use tenure_core::{
+    mount::UseSecrets,
+    policy::Operation,
+    request_error::RequestError,
+    token::{ErrorKind, TokenError, may_be_allowed},
+    types::Path,
+};
 
 use super::StaticRole;
 use crate::{
@@ -77,7 +83,8 @@ impl StaticRole {
         if !old.is_empty() && old != self.alternate_username {
             return Err(RequestError::argument(
                 field.name,
-                "cannot be changed or removed",
+                "cannot be changed or removed; read the served credential, delete the role, and \
+                 create one that adopts that credential",
             ));
         }
         if !self.has_two_users() {
@@ -95,11 +102,9 @@ impl StaticRole {
         // Statements with a literal name would set one user's password, which is then served for the
         // other.
         let statements = statement_list::decode(&self.rotation_statements);
-        let names_user = statements
-            .iter()
-            .any(|sql| sql.contains("{{name}}") || sql.contains("{{username}}"));
-        if !statements.is_empty() && !names_user {
-            let problem = "must refer to the user as {{name}}, because the role has two users";
+        let mut each = statements.iter().flat_map(|script| script.split(';'));
+        if !statements.is_empty() && !each.any(sets_rotated_password) {
+            let problem = "must have {{name}} and {{password}} in one statement, because the role has two users";
             return Err(RequestError::argument(
                 Self::FIELD.rotation_statements.name,
                 problem,
@@ -117,6 +122,18 @@ impl StaticRole {
         Ok(())
     }
 
+    /// Returns the warning for a requested rotation that switches users.
+    pub(super) fn switch_warning(&self) -> Option<String> {
+        self.alternates().then(|| {
+            format!(
+                "The role now serves {}. The previous credential, of {}, works until the next \
+                 rotation. If that credential has leaked, rotate again.",
+                self.rotated_user(),
+                self.served_user()
+            )
+        })
+    }
+
     /// Returns a warning if rotations follow each other faster than clients may switch users.
     pub(super) fn short_period_warning(&self) -> Option<String> {
         let is_short = (1..ALTERNATION_PAUSE_SECONDS).contains(&self.rotation_period);
@@ -129,4 +146,35 @@ impl StaticRole {
             )
         })
     }
+}
+
+fn sets_rotated_password(statement: &str) -> bool {
+    let has_name = statement.contains("{{name}}") || statement.contains("{{username}}");
+    has_name && statement.contains("{{password}}")
+}
+
+/// Checks that the caller may add a user to an existing role. Like the first user, that needs the
+/// `create` capability: a policy that only allows updates must not give access to another user.
+pub(super) fn authorize_second_user(request: &Request<'_>, name: &str) -> Result<(), RequestError> {
+    let caller = request.caller.ok_or(TokenError::InvalidToken)?;
+    let path = Path::parse(&format!(
+        "{}/static-roles/{name}",
+        request.mount.path.as_str()
+    ));
+    let action = UseSecrets {
+        path: path.map_err(|error| RequestError::argument("path", error))?,
+        operation: Operation::Create,
+        root_protected: false,
+    };
+
+    // The update has passed the parameter constraints of the same rule.
+    if may_be_allowed(request.context, caller, [action])? {
+        return Ok(());
+    }
+
+    Err(RequestError::new(
+        ErrorKind::PermissionDenied,
+        "PERMISSION_DENIED",
+        "permission denied: adding alternate_username requires the create capability on the role",
+    ))
 }

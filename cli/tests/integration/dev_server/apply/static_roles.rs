@@ -35,6 +35,7 @@ fn an_adoption_has_no_side_effect_and_prints_no_password() {
 
     let plan = server.plan("", &config(MANUAL));
     assert!(!plan.contains("rotated at once"), "{plan}");
+    assert_contains(&plan, &["password is not verified"]);
 
     let applied = server.apply("", &config(MANUAL));
     assert!(!applied.contains(PASSWORD), "{applied}");
@@ -54,6 +55,16 @@ fn a_period_and_a_schedule_replace_each_other() {
 }
 
 #[test]
+fn a_plan_warns_that_enabling_rotation_can_rotate_at_once() {
+    let server = DevServer::start_empty();
+    server.apply("", &config(MANUAL));
+
+    let plan = server.plan("", &config("rotation_period = \"24h\""));
+
+    assert_contains(&plan, &["rotated at once"]);
+}
+
+#[test]
 fn an_invalid_schedule_fails_the_plan() {
     let server = DevServer::start_empty();
     server.write(
@@ -62,6 +73,21 @@ fn an_invalid_schedule_fails_the_plan() {
     );
 
     server.assert_fails("tenure plan config", 1, "rotation_schedule: never occurs");
+}
+
+#[test]
+fn a_password_without_adoption_fails_the_plan() {
+    let server = DevServer::start_empty();
+    server.write(
+        "config/main.hcl",
+        &config(MANUAL).replace("skip_import_rotation", "#"),
+    );
+
+    server.assert_fails(
+        "tenure plan config",
+        1,
+        "skip_import_rotation: must be true",
+    );
 }
 
 #[test]

@@ -7,6 +7,8 @@ pub(super) async fn check(db: &mut Fixture) -> TestResult {
     static_roles_find_their_account(db).await?;
     a_password_survives_a_later_failed_statement(db).await?;
     a_password_survives_a_partly_applied_statement(db).await?;
+    a_failed_statement_does_not_switch_users(db).await?;
+    an_error_does_not_quote_a_password_in_a_variable(db).await?;
     any_password_stays_text(db).await?;
     root_rotation_changes_the_account_in_use(db).await
 }
@@ -72,6 +74,28 @@ async fn a_password_survives_a_partly_applied_statement(db: &mut Fixture) -> Tes
     expect_error(written, "ALTER USER failed")?;
     // The role keeps the new password for the next attempt.
     expect_error(db.get("static-creds/half").await?, "in progress")
+}
+
+/// The second user lacks an account, so its account for this host never gets the password.
+async fn a_failed_statement_does_not_switch_users(db: &mut Fixture) -> TestResult {
+    db.database.sql("CREATE USER blue, blue@'10.%', blue@'172.%', green, green@'10.%'")?;
+    let statements = ["10.%", "172.%", "%"].map(|host| {
+        "ALTER USER '{{name}}'@'HOST' IDENTIFIED BY '{{password}}'".replace("HOST", host)
+    });
+    write_static_role(db, "blue", &statements.join(";")).await?.must_be(204)?;
+    db.post("static-roles/blue", json!({"alternate_username": "green"})).await?.must_be(204)?;
+
+    expect_error(db.post("rotate-role/blue", json!({})).await?, "served credential stays valid")?;
+
+    expect_rotated(db, "blue").await.map(drop)
+}
+
+async fn an_error_does_not_quote_a_password_in_a_variable(db: &mut Fixture) -> TestResult {
+    db.database.sql("CREATE USER timed; CREATE TABLE shop.times (at DATETIME)")?;
+    let statements = "SET @p = '{{password}}'; ALTER USER '{{name}}' IDENTIFIED BY '{{password}}'; \
+        INSERT INTO shop.times VALUES (@p)";
+
+    expect_error(write_static_role(db, "timed", statements).await?, "datetime value: ***")
 }
 
 async fn any_password_stays_text(db: &mut Fixture) -> TestResult {

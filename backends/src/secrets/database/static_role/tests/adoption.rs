@@ -40,7 +40,11 @@ fn an_invalid_adoption_creates_nothing() {
             json!("x".repeat(4_097)),
             "password: must be at most",
         ),
-        ("skip_import_rotation", json!(false), "password: requires"),
+        (
+            "skip_import_rotation",
+            json!(false),
+            "skip_import_rotation: must",
+        ),
         ("username", json!("admin"), "username: is the connection's"),
         ("username", json!("x'"), "username: a name must"),
     ] {

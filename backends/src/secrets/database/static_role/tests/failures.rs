@@ -22,6 +22,28 @@ fn record_error(role: &mut Fixture, error: &str) -> bool {
 }
 
 #[test]
+fn statements_with_a_mistyped_placeholder_are_rejected() {
+    let statement = "ALTER ROLE {{name}} PASSWORD '{{ password }}'";
+    let expected = "the rotation statements do not contain";
+    let mut role = hourly();
+
+    role.assert_rejects(json!({"rotation_statements": statement}), expected);
+
+    role.cluster
+        .write(
+            "db/config/pg",
+            json!({"root_rotation_statements": statement}),
+        )
+        .unwrap();
+    let error = role
+        .cluster
+        .write("db/rotate-root/pg", json!({}))
+        .unwrap_err()
+        .to_string();
+    assert!(error.starts_with(expected), "{error}");
+}
+
+#[test]
 fn a_rejected_request_is_not_retried() {
     let mut role = hourly();
 
@@ -92,6 +114,35 @@ fn a_request_that_cannot_start_says_whether_the_password_may_change() {
         unreachable.contains("no route; the password may have"),
         "{unreachable}"
     );
+}
+
+#[test]
+fn a_role_that_is_no_longer_allowed_still_reports_its_pending_rotation() {
+    let mut role = hourly();
+    role.rotate(RotationOutcome::Pending);
+    role.wait(ATTEMPT);
+    role.cluster
+        .write("db/config/pg", json!({"allowed_roles": "app"}))
+        .unwrap();
+
+    let error = role.request_rotation().err().unwrap().to_string();
+
+    assert!(error.contains("may still change"), "{error}");
+}
+
+#[test]
+fn a_rotation_that_was_interrupted_before_an_upgrade_is_reported() {
+    let mut role = hourly();
+    role.cluster.store.set_cluster_version(ClusterVersion::V8);
+    role.rotate(RotationOutcome::Pending);
+    role.cluster.store.set_cluster_version(ClusterVersion::V9);
+
+    for _ in 0..2 {
+        role.wait(5 * MINUTE);
+        role.rotate_due(RotationOutcome::NotApplied);
+    }
+
+    assert!(role.is_reported());
 }
 
 #[test]

@@ -110,7 +110,10 @@ fn an_adopted_password_survives_the_first_rotation() {
 fn a_requested_rotation_warns_that_the_previous_credential_works() {
     let warnings = alternating().request_rotation().unwrap().warnings;
 
-    assert!(warnings[0].contains("rotate twice"), "{warnings:?}");
+    assert!(
+        warnings[0].contains("serves green. The previous credential, of blue, works"),
+        "{warnings:?}"
+    );
 }
 
 #[test]
@@ -182,9 +185,17 @@ fn the_second_user_cannot_be_changed_or_removed() {
 
 #[test]
 fn statements_with_a_literal_user_are_rejected() {
-    let fields = json!({"rotation_statements": "ALTER ROLE blue PASSWORD '{{password}}'"});
+    let literal = "ALTER ROLE blue PASSWORD '{{password}}'";
 
-    alternating().assert_rejects(fields, "rotation_statements: ");
+    for statements in [
+        literal,
+        &format!("{literal}; ALTER ROLE {{{{name}}}} LOGIN"),
+    ] {
+        alternating().assert_rejects(
+            json!({"rotation_statements": statements}),
+            "rotation_statements: ",
+        );
+    }
 }
 
 #[test]
@@ -219,14 +230,29 @@ fn a_policy_that_restricts_the_user_also_restricts_the_second_one() {
         ),
         (r#"required_parameters = ["username"]"#, "green", false),
     ] {
-        let Fixture { mut cluster, .. } = Fixture::rotated(json!({"rotation_period": "1h"}));
-        let policy = format!("path \"{ROLE}\" {{ capabilities = [\"update\"]\n{rule} }}");
-        cluster.write_policy("maker", &policy);
-        let token = cluster.child();
+        let rule = format!("capabilities = [\"create\", \"update\"]\n{rule}");
 
-        let body = json!({"alternate_username": user}).to_string();
-        let result = cluster.request_as(&token, ROLE, TestRequest::Write(body.as_bytes()));
-
-        assert_eq!(result.is_ok(), is_allowed, "{rule}: {user}");
+        assert_eq!(
+            add_user_with(&rule, user).is_ok(),
+            is_allowed,
+            "{rule}: {user}"
+        );
     }
+}
+
+#[test]
+fn a_policy_that_only_allows_updates_cannot_add_a_user() {
+    let result = add_user_with(r#"capabilities = ["update"]"#, "green");
+
+    assert_eq!(reason(result), "PERMISSION_DENIED");
+}
+
+/// Adds a second user to a role, with a token that has this rule for it.
+fn add_user_with(rule: &str, user: &str) -> Result<Reply, RequestError> {
+    let Fixture { mut cluster, .. } = Fixture::rotated(json!({"rotation_period": "1h"}));
+    cluster.write_policy("maker", &format!("path \"{ROLE}\" {{ {rule} }}"));
+    let token = cluster.child();
+
+    let body = json!({"alternate_username": user}).to_string();
+    cluster.request_as(&token, ROLE, TestRequest::Write(body.as_bytes()))
 }
