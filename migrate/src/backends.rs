@@ -171,7 +171,7 @@ impl Contents<'_> {
     async fn copy_database(&self) {
         let static_roles = StaticRoles::list(self.migration, self.mount).await;
         let connection = |migration: &Migration, record: &mut Record| {
-            static_roles.keep_allowed(record);
+            static_roles.keep_allowed(record)?;
             database::connection(migration, record)
         };
 

@@ -318,6 +318,31 @@ def check_early_rotation(scene: Scene, mount: str) -> None:
     assert credentials(scene.target, role) == rotated
     assert scene.postgres.lets_in(*rotated)
 
+    scene.source.call("POST", f"{mount}/config/main", {"allowed_roles": ["other"]})
+    scene.run("-overwrite")
+    assert credentials(scene.target, role) == rotated
+
+    scene.write_connection(scene.source, f"{mount}/config/main")
+    scene.rotate(scene.source, role)
+    same(scene.run("-overwrite", status=2).paths("failed", "after Tenure did"), {role})
+
+
+def check_restore(scene: Scene, mount: str) -> None:
+    """The state file does not match Tenure, as after a restore."""
+    role = scene.create_role(mount, "restored")
+    scene.run()
+
+    # Only a run with another state file sees the next password, and then the source rotates again.
+    scene.rotate(scene.source, role)
+    scene.run("-overwrite", f"-state={scene.home}/.tenure-migrate/restored")
+    scene.rotate(scene.source, role)
+    scene.run()
+    scene.check_copy(role)
+
+    for server in (scene.source, scene.target):
+        server.call("DELETE", role)
+    assert findings(scene.run(), role, "neither server has it")
+
 
 def check_edits(scene: Scene, mount: str) -> None:
     role = scene.create_role(mount, "edited")
@@ -331,7 +356,12 @@ def check_edits(scene: Scene, mount: str) -> None:
     same(scene.run(status=2).paths("failed", "period or schedule"), {role})
     scene.check_copy(role)
 
+    # A corrected password may be the only one that works, until the source rotates again.
     scene.target.call("POST", role, {"password": "corrected"})
+    same(scene.run("-overwrite", status=2).paths("failed", "serves another password"), {role})
+    same(credentials(scene.target, role)[1], "corrected")
+
+    scene.rotate(scene.source, role)
     scene.run(f"-overwrite-path={role}")
     scene.check_copy(role)
     assert "rotation_schedule" not in data(scene.target, role)
@@ -460,7 +490,7 @@ def check_namespace(scene: Scene) -> None:
 
 
 def main(binary: str, kind: str, source_binary: str) -> None:
-    checks = [check_obstacles, check_handover, check_early_rotation, check_edits]
+    checks = [check_obstacles, check_handover, check_early_rotation, check_restore, check_edits]
     # OpenBao has no schedules.
     if kind != "openbao":
         checks.append(check_schedule)

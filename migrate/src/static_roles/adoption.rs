@@ -30,7 +30,7 @@ const HANDOVER: (&str, &str) = (
     "Tenure serves an adopted password and does not rotate it. The source still manages the user.",
     "Hand the role over in this order. (1) Give its connection in Tenure a username and password. \
      (2) Postpone the source's rotation, for example with a long rotation_period. (3) Run the \
-     migration again. (4) Move the clients. (5) Delete the role on the source. (6) Enable rotation \
+     migration again. (4) Move the clients, once Tenure's password logs in. (5) Delete the role on the source. (6) Enable rotation \
      in Tenure: write disable_automated_rotation=false with the period or schedule that you want.",
 );
 
@@ -61,10 +61,12 @@ impl<'a> Adoption<'a> {
         let copy = self.read_copy().await?;
         self.warn_if_both_rotate(&original);
 
-        match copy.as_ref().map(|copy| copy.relation_to(&original)) {
-            Some(Relation::Unrelated) => return Err(unrelated_error()),
-            Some(Relation::Rotated) => return self.leave_rotated(),
-            Some(Relation::Adopted) | None => {}
+        if let Some(copy) = &copy {
+            match copy.relation_to(&original) {
+                Relation::Unrelated => return Err(unrelated_error()),
+                Relation::Rotated => return self.leave_rotated(&original, copy),
+                Relation::Adopted => {}
+            }
         }
 
         if !self.is_supported(&original)
@@ -138,8 +140,18 @@ impl<'a> Adoption<'a> {
         }
     }
 
-    fn leave_rotated(&self) -> Result<Outcome> {
+    fn leave_rotated(&self, original: &StaticRole, copy: &StaticRole) -> Result<Outcome> {
         self.remember_role(None)?;
+
+        if original.has_newer_password_than(copy) {
+            return Err(Error::new(
+                "The source rotated the password after Tenure did, so Tenure's may not work. No \
+                 flag replaces it.",
+                "To keep the role in Tenure, delete it on the source and call rotate-role in \
+                 Tenure. To return to the source, delete it in Tenure.",
+            ));
+        }
+
         self.migration.differs(
             &self.path,
             "Tenure has rotated the password or is rotating it, so the role no longer follows the \
@@ -316,7 +328,7 @@ impl<'a> Adoption<'a> {
                     // Tenure ignores the password if a rotation has started since the last read.
                     copy = self.read_back().await?;
                     if !copy.is_adopted() {
-                        return Ok((self.leave_rotated()?, None));
+                        return Ok((self.leave_rotated(original, &copy)?, None));
                     }
 
                     if part != Part::Password {
@@ -359,8 +371,23 @@ impl<'a> Adoption<'a> {
             comparison: Comparison::Different,
         };
         let last = migration.state.get(&entry_name(&self.path, part));
+        let mut overwrite = migration.overwrites(&self.path);
+
+        // A password that the last run did not copy may be the only one that works, unless the source
+        // has rotated since. That is the case after a restore of Tenure.
+        if part == Part::Password
+            && last
+                .as_ref()
+                .is_none_or(|last| last.target != observed.target)
+        {
+            if !original.has_newer_password_than(copy) {
+                return Err(newer_password_error());
+            }
+            overwrite |= last.is_some();
+        }
+
         let decision = observed
-            .decide(last.as_ref(), migration.overwrites(&self.path))
+            .decide(last.as_ref(), overwrite)
             .map_err(|error| Error {
                 problem: format!("{} The difference is in its {name}.", error.problem),
                 ..error
@@ -432,6 +459,15 @@ fn unrelated_error() -> Error {
         "Conflict: Tenure has a static role with this name for another connection or user. No flag \
          replaces it, because it may hold the only copy of a password.",
         "Skip it with -exclude=PATH, and adopt the source's password under another name.",
+    )
+}
+
+fn newer_password_error() -> Error {
+    Error::new(
+        "Conflict: Tenure serves another password, which was written after the source's last \
+         rotation. No flag replaces it, because it may be the only one that works.",
+        "Test both passwords before you move clients or delete a role. If Tenure's works, finish \
+         the handover. Otherwise rotate the role on the source, and run the migration again.",
     )
 }
 

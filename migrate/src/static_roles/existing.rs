@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     compare::{strings, text},
-    error::Result,
+    error::{Error, Result},
     migration::Migration,
     mounts::Mount,
     policies::PASSWORD,
@@ -28,14 +28,24 @@ pub(super) struct ExistingRoles {
     rotating: HashMap<(String, String), BTreeSet<String>>,
     /// The names of the earlier copies that the source did not list.
     handed_over: Vec<String>,
+    /// The names of the roles that only Tenure manages and that their connection allows now, by
+    /// connection. `None` if Tenure could not be read.
+    served: Option<BTreeMap<String, Vec<String>>>,
 }
 
 impl ExistingRoles {
-    /// Reads the roles in a directory. `originals` are the sorted names on the source.
-    pub async fn read(migration: &Migration, directory: &str, originals: &[String]) -> Self {
-        let roles = read_roles(migration, directory).await;
-        migration.report_failure(directory, &roles);
-        let roles = roles.unwrap_or_default();
+    /// Reads the roles of a mount. `originals` are the sorted names on the source.
+    pub async fn read(migration: &Migration, mount: &Mount, originals: &[String]) -> Self {
+        let directory = &format!("{}{DIRECTORY}", mount.path);
+        let read = async {
+            let roles = read_roles(migration, directory).await?;
+            let served = find_served(migration, mount, &roles, originals).await?;
+            Ok((roles, Some(served)))
+        };
+
+        let read = read.await;
+        migration.report_failure(directory, &read);
+        let (roles, served) = read.unwrap_or_default();
 
         let mut rotating: HashMap<_, BTreeSet<_>> = HashMap::new();
         for (name, role) in roles.iter().filter(|(_, role)| role.is_rotating()) {
@@ -56,7 +66,12 @@ impl ExistingRoles {
             roles,
             rotating,
             handed_over,
+            served,
         }
+    }
+
+    pub fn contains(&self, name: &str) -> bool {
+        self.roles.contains_key(name)
     }
 
     /// Returns the names of the roles that rotate the password of one of this role's users.
@@ -75,21 +90,41 @@ impl ExistingRoles {
         names.filter_map(|name| self.roles.get_key_value(name))
     }
 
-    /// Keeps the handed-over roles in a connection's `allowed_roles`. Otherwise tidying up the
-    /// source would keep their clients from reading the password.
-    pub fn keep_allowed(&self, migration: &Migration, connection: &mut Record) {
+    /// Keeps the roles that only Tenure manages in a connection's `allowed_roles`. Otherwise tidying
+    /// up the source would keep their clients from reading the password.
+    pub fn keep_allowed(
+        &self,
+        migration: &Migration,
+        mount: &Mount,
+        connection: &mut Record,
+    ) -> Result<()> {
+        let Some(served) = &self.served else {
+            return Err(Error::new(
+                "It was not copied, because Tenure's static roles may depend on its allowed_roles.",
+                "Let Tenure's token read the mount's static-roles/*, and run the migration again.",
+            ));
+        };
+
+        // Without -overwrite, the entry of a role that no run has copied is kept as your own change.
+        let is_at_risk = |name: &&String| {
+            let path = format!("{}{DIRECTORY}{name}", mount.path);
+            migration.overwrites(&connection.name) || migration.state.get(&path).is_some()
+        };
+
         let db_name = connection.name.rsplit('/').next().unwrap_or_default();
         let mut allowed: Vec<_> = strings(&connection.fields, "allowed_roles")
             .map(str::to_owned)
             .collect();
-        let missing: Vec<_> = self
-            .handed_over()
-            .filter(|(_, role)| role.connection() == db_name)
-            .map(|(name, _)| name.clone())
+        let missing: Vec<_> = served
+            .get(db_name)
+            .into_iter()
+            .flatten()
+            .filter(is_at_risk)
             .filter(|name| !allowed.iter().any(|glob| matches_glob(glob, name)))
+            .cloned()
             .collect();
         if missing.is_empty() {
-            return;
+            return Ok(());
         }
 
         migration.differs(
@@ -105,7 +140,37 @@ impl ExistingRoles {
         connection
             .fields
             .insert("allowed_roles".into(), allowed.into());
+        Ok(())
     }
+}
+
+/// Returns the names of the roles that only Tenure manages and that are allowed now, by connection.
+async fn find_served(
+    migration: &Migration,
+    mount: &Mount,
+    roles: &BTreeMap<String, StaticRole>,
+    originals: &[String],
+) -> Result<BTreeMap<String, Vec<String>>> {
+    let mut served: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (name, role) in roles {
+        if role.is_rotating() || originals.binary_search(name).is_err() {
+            served
+                .entry(role.connection().to_owned())
+                .or_default()
+                .push(name.clone());
+        }
+    }
+
+    let target = Server::Target(&migration.target);
+    for (connection, names) in &mut served {
+        let path = format!("{}config/{connection}", mount.path);
+        let settings = target.read(&path).await?.unwrap_or_default();
+        names.retain(|name| {
+            strings(&settings, "allowed_roles").any(|glob| matches_glob(glob, name))
+        });
+    }
+
+    Ok(served)
 }
 
 async fn read_roles(

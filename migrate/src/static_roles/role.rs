@@ -1,6 +1,7 @@
 //! Compares a static role on both servers, and decides which of its parts a rerun may write.
 
 use serde_json::{Value, json};
+use tenure_core::types::UnixMillis;
 
 use crate::compare::{Fields, is_empty, is_equivalent, is_set, strings, text};
 
@@ -114,6 +115,16 @@ impl StaticRole {
     /// Returns whether this role in Tenure has changed a password, or will without a request.
     pub fn is_rotating(&self) -> bool {
         !self.is_adopted() || self.rotates_automatically()
+    }
+
+    /// Returns whether both roles report when their password was set, and this one's is later.
+    pub fn has_newer_password_than(&self, other: &Self) -> bool {
+        let set_at =
+            |role: &Self| UnixMillis::from_rfc3339(text(&role.settings, "last_vault_rotation"));
+
+        set_at(self)
+            .zip(set_at(other))
+            .is_some_and(|(own, other)| own > other)
     }
 
     /// Returns the names of the fields that have a value and are not copied.
