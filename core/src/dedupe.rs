@@ -8,6 +8,7 @@ use crate::{
     cluster_version::{self, ClusterVersion},
     random::Random,
     state::{DedupeRecord, Dedupes, Due, DueKind, IssueAttempt, ReadError, TimeIndex, Txn, View},
+    token::TokenError,
     types::{
         Secret, UnixMillis,
         limits::{DEDUPE_WINDOW_MS, REQUEST_ID_BYTES_MAX},
@@ -181,6 +182,11 @@ impl PendingRequest {
         }
     }
 
+    /// Returns whether both have the same caller and request ID.
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        self.key.hash == other.key.hash
+    }
+
     /// Marks the request as in progress, in its first transaction. `attempt` is the credential that
     /// it issues, if any.
     pub fn begin(
@@ -232,6 +238,7 @@ impl PendingRequest {
 ///
 /// The link is a pending idempotency record under a hash that no request has. It holds the request's
 /// fingerprint, and its hash followed by its response.
+#[derive(Debug, PartialEq, Eq)]
 pub struct WorkLink(RequestHash);
 
 impl WorkLink {
@@ -240,8 +247,8 @@ impl WorkLink {
         Self(view.barrier().work_hash(name))
     }
 
-    /// Stores the link from cluster version 9, in the request's first transaction. It replaces that
-    /// of an earlier request.
+    /// Stores the link from cluster version 9, in the request's first transaction. If an earlier
+    /// request started the work, its link stays.
     pub fn store(
         &self,
         view: &View<'_>,
@@ -249,8 +256,10 @@ impl WorkLink {
         request: &PendingRequest,
         now: UnixMillis,
         random: &mut dyn Random,
-    ) -> Result<(), BarrierError> {
-        if !cluster_version::is_at_least(view, ClusterVersion::V9) {
+    ) -> Result<(), TokenError> {
+        if !cluster_version::is_at_least(view, ClusterVersion::V9)
+            || view.get::<Dedupes>(&self.0)?.is_some()
+        {
             return Ok(());
         }
 
@@ -271,7 +280,7 @@ impl WorkLink {
             hash: self.0,
             ..request.key
         };
-        key.write(view, txn, &row, random)
+        Ok(key.write(view, txn, &row, random)?)
     }
 
     /// Deletes the link, and returns its request.
@@ -394,6 +403,27 @@ mod tests {
             request.abandon(&view, &mut txn).unwrap();
             self.store.commit(txn.into_ops());
         }
+    }
+
+    #[test]
+    fn work_stays_linked_to_the_request_that_started_it() {
+        let mut fixture = Fixture::new();
+        let first = fixture.begin(NOW);
+        let mut second = first.clone();
+        second.key.hash = fixture.barrier.work_hash(b"another request");
+
+        for request in [&first, &second] {
+            let view = View::root(&fixture.store, &fixture.barrier);
+            let mut txn = Txn::default();
+            let link = WorkLink::new(&view, b"work");
+            link.store(&view, &mut txn, request, NOW, &mut fixture.random)
+                .unwrap();
+            fixture.store.commit(txn.into_ops());
+        }
+
+        let view = View::root(&fixture.store, &fixture.barrier);
+        let linked = WorkLink::new(&view, b"work").take(&view, &mut Txn::default());
+        assert!(linked.unwrap().unwrap().is_same_as(&first));
     }
 
     #[test]

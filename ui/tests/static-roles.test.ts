@@ -87,6 +87,10 @@ test("static roles: the form switches between a period, a schedule and manual ro
     await t.cluster.write(path, { ...ADOPTED, rotation_period: "24h" });
 
     const page = await t.admin("engines/scheduling/?tab=static-roles&item=report&edit=1");
+    await fill(page, { "Rotation schedule": "0" });
+    await fill(page, { "Rotation schedule": "" });
+    assert.notEqual(await field(page, "Rotation period").inputValue(), "");
+
     await fill(page, { "Rotation schedule": "0 3 30 2 *", "Rotation window": "2h" });
     assert.equal(await field(page, "Rotation period").inputValue(), "");
 

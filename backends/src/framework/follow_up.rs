@@ -10,6 +10,7 @@ use tenure_core::{
     state::{ConnectionKey, IssueAttempt, View},
     types::{MountId, UnixMillis},
 };
+use zeroize::Zeroizing;
 
 use super::{
     aws::AwsCredentialSteps,
@@ -61,7 +62,7 @@ impl AfterCommit {
     /// Returns the link for a follow-up that the active node resumes if it is interrupted.
     pub fn work_link(&self, view: &View<'_>) -> Option<WorkLink> {
         match &self.follow_up {
-            Some(FollowUp::Rotate(rotation)) => Some(rotation.target.work_link(view)),
+            Some(FollowUp::Rotate(rotation)) => Some(rotation.work_link(view)),
             _ => None,
         }
     }
@@ -178,6 +179,27 @@ pub struct Rotation {
     pub request: Option<PendingRequest>,
 }
 
+impl Rotation {
+    /// Returns the link to the request that started this rotation. The new password identifies the
+    /// rotation, because all its attempts set the same one.
+    pub fn work_link(&self, view: &View<'_>) -> WorkLink {
+        let password = match self.call.operation.statements() {
+            Some(statements) => &statements.password,
+            None => &self.call.server.next_password,
+        };
+        let password = password.as_ref().map_or("", |password| password.expose());
+
+        let target = &self.target;
+        let name = [
+            target.mount.as_bytes(),
+            target.name.as_bytes(),
+            b"/",
+            password.as_bytes(),
+        ];
+        WorkLink::new(view, &Zeroizing::new(name.concat()))
+    }
+}
+
 /// The settings for logging in to one server with the old and the new password.
 pub struct PasswordProbes {
     /// Uses the old password.
@@ -195,16 +217,6 @@ pub struct RotationTarget {
     pub is_root: bool,
     /// The name of the connection or role.
     pub name: String,
-}
-
-impl RotationTarget {
-    /// Returns the link to the request that started this password's unfinished rotation.
-    pub fn work_link(&self, view: &View<'_>) -> WorkLink {
-        let kind = [u8::from(self.is_root)];
-        let name = [self.mount.as_bytes(), &kind[..], self.name.as_bytes()];
-
-        WorkLink::new(view, &name.concat())
-    }
 }
 
 /// The outcome of an attempt to rotate a password.

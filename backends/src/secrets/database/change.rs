@@ -156,7 +156,7 @@ pub(super) fn rotation_pending_error() -> RequestError {
 
 /// Rejects custom statements that cannot set the new password. With a mistyped placeholder, the
 /// database would make that text the password.
-pub(super) fn check_sets_password(templates: &[String]) -> Result<(), RequestError> {
+fn check_sets_password(templates: &[String]) -> Result<(), RequestError> {
     let statements = statement_list::decode(templates);
     if statements.is_empty() || statements.iter().any(|sql| sql.contains("{{password}}")) {
         return Ok(());
@@ -165,6 +165,33 @@ pub(super) fn check_sets_password(templates: &[String]) -> Result<(), RequestErr
     Err(RequestError::invalid(
         "the rotation statements do not contain {{password}}",
     ))
+}
+
+/// Like [`check_sets_password`], and also rejects any other mistyped placeholder.
+pub(super) fn check_new_statements(templates: &[String]) -> Result<(), RequestError> {
+    check_sets_password(templates)?;
+
+    for sql in statement_list::decode(templates) {
+        let mut names = sql
+            .split("{{")
+            .skip(1)
+            .filter_map(|rest| Some(rest.split_once("}}")?.0));
+        if names.any(is_unknown_placeholder) {
+            return Err(RequestError::invalid(
+                "the rotation statements have an unknown placeholder; write exactly {{name}} and {{password}}",
+            ));
+        }
+    }
+
+    Ok(())
+}
+
+/// Returns false for other text in double braces, such as an array of numbers.
+fn is_unknown_placeholder(name: &str) -> bool {
+    let is_word = name
+        .chars()
+        .all(|c| c.is_ascii_alphabetic() || " ._".contains(c));
+    is_word && !["", "name", "username", "password", "expiration"].contains(&name)
 }
 
 /// Returns the statements that set a user's password.

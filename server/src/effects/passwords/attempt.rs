@@ -152,21 +152,25 @@ async fn record_outcome(
 
         // If this attempt ends the rotation, it also responds for an interrupted request.
         let has_ended = recorded.is_some_and(|status| !status.may_be_applied());
+        let own = rotation.request.as_ref();
         let linked = if has_ended {
-            let link = rotation.target.work_link(context.view);
-            link.take(context.view, &mut txn)?
+            rotation
+                .work_link(context.view)
+                .take(context.view, &mut txn)?
         } else {
             None
         };
+        let linked = linked.filter(|linked| own.is_none_or(|own| !own.is_same_as(linked)));
 
-        match rotation.request.as_ref().or(linked.as_ref()) {
-            Some(request) if is_success && has_ended => {
+        for request in own.into_iter().chain(&linked) {
+            if is_success && has_ended {
                 let result = request.response.clone();
                 request.finish(context.view, &mut txn, result, context.now, random)?;
+            } else {
+                request.abandon(context.view, &mut txn)?;
             }
-            Some(request) => request.abandon(context.view, &mut txn)?,
-            None => {}
         }
+
         Ok(txn)
     };
 

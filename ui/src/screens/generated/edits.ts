@@ -58,14 +58,23 @@ export function isFixed(operation: Operation, field: string, stored: Data): bool
   return writesStaticRole(operation) && !isEditable(field, stored);
 }
 
-/** Adds an edit, and empties the fields that its value replaces. */
+/** Adds an edit, and empties the fields that its value replaces. Deleting the value brings them back. */
 export function withEdit(
   operation: Operation,
   edits: Record<string, Control>,
   field: string,
   control: Control,
 ): Record<string, Control> {
-  const replaced = (writesStaticRole(operation) && control.value !== "" && REPLACED_FIELDS[field]) || [];
+  const replaced = (writesStaticRole(operation) && REPLACED_FIELDS[field]) || [];
+
+  if (control.value === "") {
+    const wasTyped = Boolean(edits[field]?.value);
+    const kept = Object.entries(edits).filter(
+      ([name, edit]) => !(wasTyped && replaced.includes(name) && edit.value === ""),
+    );
+    return { ...Object.fromEntries(kept), [field]: control };
+  }
+
   const emptied = operation.fields
     .filter(({ name }) => replaced.includes(name))
     .map((each) => [each.name, toControl(each, undefined)] as const);

@@ -15,7 +15,7 @@ use crate::{
     json::time,
     request::{Request, Scope},
     secrets::database::{
-        change::{check_sets_password, rotation_pending_error},
+        change::{check_new_statements, rotation_pending_error},
         connection::Connection,
         credential_config,
         role::Role,
@@ -106,7 +106,7 @@ pub fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
     role.check_timing()?;
     if request.is_given(&StaticRole::FIELD.rotation_statements) {
-        check_sets_password(&role.rotation_statements)?;
+        check_new_statements(&role.rotation_statements)?;
     }
     if !is_new && old_alternate.is_empty() && role.has_two_users() {
         authorize_second_user(request, name)?;

@@ -154,7 +154,8 @@ fn sets_rotated_password(statement: &str) -> bool {
 }
 
 /// Checks that the caller may add a user to an existing role. Like the first user, that needs the
-/// `create` capability: a policy that only allows updates must not give access to another user.
+/// `create` capability, because a policy that allows only updates, and denies `rotation_statements`,
+/// must not give access to another user.
 pub(super) fn authorize_second_user(request: &Request<'_>, name: &str) -> Result<(), RequestError> {
     let caller = request.caller.ok_or(TokenError::InvalidToken)?;
     let path = Path::parse(&format!(

@@ -1,6 +1,6 @@
 //! What callers and operators learn about a rotation that fails.
 
-use tenure_core::token::Plan;
+use tenure_core::{state::View, token::Plan};
 
 use super::*;
 use crate::{database::DatabaseOutcome, record_rotation_error};
@@ -28,6 +28,16 @@ fn statements_with_a_mistyped_placeholder_are_rejected() {
     let mut role = hourly();
 
     role.assert_rejects(json!({"rotation_statements": statement}), expected);
+
+    let with_copy = [statement, "INSERT INTO pool VALUES ('{{password}}')"];
+    role.assert_rejects(
+        json!({"rotation_statements": with_copy}),
+        "the rotation statements have an unknown",
+    );
+
+    let with_array = "CALL rotate('{{name}}', '{{password}}', '{{1,2},{3,4}}')";
+    role.write(json!({"rotation_statements": with_array}))
+        .unwrap();
 
     role.cluster
         .write(
@@ -213,4 +223,26 @@ fn below_cluster_version_9_a_failure_is_reported_but_not_stored() {
 
     assert!(role.is_reported());
     assert_eq!(role.read().get("last_rotation_error"), None);
+}
+
+#[test]
+fn only_attempts_of_one_rotation_share_the_link_to_its_request() {
+    let mut role = hourly();
+    let mut links = Vec::new();
+
+    for outcome in [
+        RotationOutcome::Pending,
+        RotationOutcome::Changed,
+        RotationOutcome::Changed,
+    ] {
+        role.wait(HOUR);
+        let rotation = begin(&mut role.cluster, &role.target);
+        role.finish(outcome);
+
+        let view = View::root(&role.cluster.store, &role.cluster.barrier);
+        links.push(rotation.work_link(&view));
+    }
+
+    assert_eq!(links[0], links[1]);
+    assert_ne!(links[1], links[2]);
 }
