@@ -117,7 +117,7 @@ async fn open_root(mut target: Target) -> Result<(Target, Zeroizing<String>), Se
 }
 
 /// Like [`open_root`], for a namespace. Its existence proves cluster version 8. Its own tokens
-/// cannot read the exact version.
+/// cannot read the exact version, so only a write shows whether it can adopt a password.
 async fn open_namespace(
     root: &Target,
     path: &str,
@@ -127,6 +127,7 @@ async fn open_namespace(
         .map_err(|error| SetupError::Local(format!("Error: {}", error.problem)))?;
     target.supports_mfa = true;
     target.supports_namespaces = true;
+    target.supports_adoption = true;
 
     let key = target.uuid().await.map_err(|error| {
         SetupError::Rejected(format!(
@@ -142,10 +143,6 @@ async fn open_namespace(
              proxy removes or replaces the X-Vault-Namespace header"
         )));
     }
-
-    let version = check_cluster_version(root).await.ok();
-    target.supports_adoption =
-        version.is_none_or(|version| version >= u64::from(ClusterVersion::V9.get()));
     Ok((target, key))
 }
 
