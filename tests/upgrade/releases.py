@@ -38,6 +38,12 @@ class Release:
 
 RELEASES = [
     Release(
+        version="0.7.0",
+        commit="a58089a5",
+        cluster_version=9,
+        gated_request=None,
+    ),
+    Release(
         version="0.6.0",
         commit="afe92f1f",
         cluster_version=8,
