@@ -122,8 +122,8 @@ func (c *Client) ListLeases(ctx context.Context, prefix string) (list LeaseList,
 	}
 }
 
-// RenewLease renews a lease for increment, or if that is zero, for its original TTL. The server may
-// grant less.
+// RenewLease renews a lease for increment. Zero repeats the last increment, or if there was none,
+// selects the role's or the lease's original TTL. The server may grant less.
 func (c *Client) RenewLease(ctx context.Context, id string, increment time.Duration) (Lease, error) {
 	request := &tenurev1.RenewLeaseRequest{LeaseId: id, Increment: optionalDuration(increment)}
 	response, err := tenurev1.NewLeaseServiceClient(c).RenewLease(ctx, request)

@@ -1,7 +1,8 @@
 package tenure
 
-// Keeps an existing lease alive. It never grants a replacement, and never reports a lease as held
-// once it may have expired.
+// Keeps an existing lease alive. It never grants a replacement, and reports the lease as lost once it
+// may have expired by the monotonic clock. That clock can stop while the host is suspended, so after a
+// suspend, an expired lease counts as held until a node responds or the remaining TTL has passed.
 
 import (
 	"context"
@@ -75,7 +76,8 @@ type MaintainedLease struct {
 }
 
 // MaintainLease renews a lease now, and then after each third of its TTL, on any node. It fails if
-// the first renewal does, but a lease that cannot be extended is held until it expires.
+// the first renewal does, but a lease that cannot be extended is held until it expires. Each renewal
+// repeats the lease's last increment, so a call of [Client.RenewLease] also changes the later ones.
 //
 // It does not renew the token that owns the lease. A session does, until it logs in again.
 func (c *Client) MaintainLease(ctx context.Context, id string) (*MaintainedLease, error) {
@@ -98,10 +100,14 @@ func (m *MaintainedLease) ID() string { return m.id }
 
 // Lost returns a channel that is closed when the lease is lost or no longer maintained. Err then
 // returns the cause.
-func (m *MaintainedLease) Lost() <-chan struct{} {
+func (m *MaintainedLease) Lost() <-chan struct{} { return m.Context().Done() }
+
+// Context returns a context that is canceled when the lease is lost or no longer maintained. Pass it
+// to the work that depends on the lease. [MaintainedLease.Err] returns the cause.
+func (m *MaintainedLease) Context() context.Context {
 	// After a pause of the process, the caller can run before the timer does.
 	_ = m.Err()
-	return m.scope.ctx.Done()
+	return m.scope.ctx
 }
 
 // Err returns nil while the lease is held, and afterwards a [*LeaseLostError] or [ErrClosed]. It does

@@ -22,9 +22,12 @@ type TokenInfo struct {
 	// TTL is the remaining time, unless NeverExpires is set.
 	TTL          time.Duration
 	NeverExpires bool
-	Renewable    bool
-	Orphan       bool
-	Type         tenurev1.TokenType
+	// AncestorExpireTime is when an ancestor expires, by the server's clock, if that is before the token
+	// does. The token is then revoked, unless the ancestor is renewed. Only lookups set it.
+	AncestorExpireTime time.Time
+	Renewable          bool
+	Orphan             bool
+	Type               tenurev1.TokenType
 	// NumUses is the number of uses left, if UseLimited is set.
 	NumUses    uint32
 	UseLimited bool
@@ -109,8 +112,8 @@ func (c *Client) LookupAccessor(ctx context.Context, accessor string) (*TokenInf
 	return fromLookupResponse(c.tokens().LookupAccessor(ctx, &tenurev1.LookupAccessorRequest{Accessor: accessor}))
 }
 
-// RenewToken renews a token for increment, or if that is zero, for its original TTL. The server may
-// grant less.
+// RenewToken renews a token for increment. Zero repeats the last increment, or if there was none,
+// selects the original TTL. The server may grant less.
 func (c *Client) RenewToken(ctx context.Context, token Secret, increment time.Duration) (*TokenInfo, error) {
 	request := &tenurev1.RenewTokenRequest{Token: token.Expose(), Increment: optionalDuration(increment)}
 	return fromAuthResponse(c.tokens().RenewToken(ctx, request))
@@ -164,10 +167,13 @@ func fromLookupResponse(response interface{ GetToken() *tenurev1.TokenInfo }, er
 	if token == nil {
 		token = &tenurev1.TokenInfo{}
 	}
-	return TokenInfoFromAuth(&tenurev1.Auth{
+
+	info := TokenInfoFromAuth(&tenurev1.Auth{
 		ClientToken: token.Id, Accessor: token.Accessor, Policies: token.Policies,
 		IdentityPolicies: token.IdentityPolicies, EntityId: token.EntityId, Meta: token.Meta,
 		LeaseDuration: token.Ttl, Renewable: token.Renewable, Orphan: token.Orphan,
 		Type: token.Type, NumUses: token.NumUses,
-	}), nil
+	})
+	info.AncestorExpireTime = optionalTime(token.AncestorExpireTime)
+	return info, nil
 }

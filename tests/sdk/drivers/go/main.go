@@ -21,7 +21,10 @@ type object = map[string]any
 type request struct {
 	Op, Path, Mount, Role, Token string
 	Namespace, ID, Prefix, Share string
-	Shares, Threshold            uint32
+	Accessor                     string
+	Shares, Threshold, Count     uint32
+	Leases                       []struct{ Token, ID string }
+	Seconds                      float64
 	Addresses, Policies          []string
 	Data                         object
 	Timeout, TTL, Increment      float64
@@ -39,6 +42,7 @@ type driver struct {
 	secret     *tenure.Handle[tenure.KVSecret]
 	watch      *tenure.KVWatch
 	lease      *tenure.MaintainedLease
+	leases     []*tenure.MaintainedLease
 	leaseWatch *tenure.LeaseWatch
 }
 
@@ -144,12 +148,16 @@ func (d *driver) execute(r request) (_ object, err error) {
 			return nil, err
 		}
 		return object{"keys": list.Keys, "key_info": list.KeyInfo}, nil
-	case "token_create", "token_lookup", "token_renew", "token_revoke":
+	case "token_create", "token_lookup", "token_renew":
 		return d.tokenCall(ctx, r)
-	case "lease_grant", "lease_lookup", "lease_renew", "lease_revoke", "lease_list":
+	case "token_revoke", "token_revoke_accessor", "token_revoke_self":
+		return d.revokeToken(ctx, r)
+	case "lease_grant", "lease_lookup", "lease_renew", "lease_revoke", "lease_list", "lease_payload":
 		return d.leaseCall(ctx, r)
-	case "lease_maintain", "lease_lost", "lease_watch", "lease_next":
-		return d.followLeases(ctx, r)
+	case "lease_maintain", "lease_lost", "lease_work", "lease_maintain_many", "lease_lost_ids":
+		return d.maintainLeases(ctx, r)
+	case "lease_watch", "lease_next", "lease_watch_many":
+		return d.watchLeases(r)
 	case "seal_status", "init", "unseal", "seal":
 		return d.sealCall(ctx, r)
 	default:
