@@ -6,11 +6,13 @@ import inspect
 import json
 import logging
 import sys
+import threading
 import time
 from typing import Any
 
 import tenure
 import tenure.aio
+from tenure.v1 import lease_pb2
 
 Fields = dict[str, Any]
 
@@ -33,6 +35,20 @@ def pick(request: Fields, *names: str) -> Fields:
     return {name: request[name] for name in names if name in request}
 
 
+async def follow_leases(client: Any, prefix: str) -> None:
+    """Reads a lease watch until it is closed or fails."""
+    try:
+        watch = await result(client.watch_leases(prefix))
+        if isinstance(watch, tenure.LeaseWatch):
+            for _ in watch:
+                pass
+        else:
+            async for _ in watch:
+                pass
+    except tenure.TenureError as error:
+        logging.info("a background watch ended: %s", error)
+
+
 class SlowLogin:
     def __init__(self, method: tenure.AppRole, delay: float) -> None:
         self._method, self._delay, self._next_delay = method, delay, 0.0
@@ -49,6 +65,8 @@ class Driver:
         self._client: Any = None
         self._lease: Any = None
         self._lease_watch: Any = None
+        self._many_leases: list[Any] = []
+        self._watch_tasks: list[asyncio.Task[None]] = []
 
     async def close(self) -> None:
         await close(self._client)
@@ -123,14 +141,24 @@ class Driver:
 
     async def token_lookup(self, request: Fields) -> Fields:
         info = await result(self._client.lookup_token(request["token"]))
-        return pick(vars(info), "accessor", "policies", "ttl")
+        expiry = info.ancestor_expire_time
+        return {
+            **pick(vars(info), "accessor", "policies", "ttl"),
+            "ancestor_expire_time": expiry and int(expiry.timestamp()),
+        }
 
     async def token_renew(self, request: Fields) -> Fields:
         info = await result(self._client.renew_token(**pick(request, "token", "increment")))
         return {"ttl": info.ttl}
 
-    async def token_revoke(self, request: Fields) -> None:
-        await result(self._client.revoke_token(request["token"]))
+    async def token_revoke(self, request: Fields) -> Fields:
+        return {"warnings": await result(self._client.revoke_token(request["token"]))}
+
+    async def token_revoke_accessor(self, request: Fields) -> Fields:
+        return {"warnings": await result(self._client.revoke_accessor(request["accessor"]))}
+
+    async def token_revoke_self(self, _: Fields) -> None:
+        await result(self._client.revoke_self())
 
     async def lease_grant(self, request: Fields) -> Fields:
         lease = await result(self._client.grant_lease(**pick(request, "path", "ttl")))
@@ -138,6 +166,11 @@ class Driver:
 
     async def lease_lookup(self, request: Fields) -> Fields:
         return pick(vars(await result(self._client.lookup_lease(request["id"]))), "id", "ttl")
+
+    async def lease_payload(self, request: Fields) -> Fields:
+        read = lease_pb2.ReadLeasePayloadRequest(lease_id=request["id"])
+        response = await result(self._client.call(read, lease_pb2.ReadLeasePayloadResponse))
+        return {"payload": response.lease.payload.decode()}
 
     async def lease_renew(self, request: Fields) -> Fields:
         lease = await result(self._client.renew_lease(request["id"], request.get("increment")))
@@ -156,6 +189,35 @@ class Driver:
 
     async def lease_lost(self, _: Fields) -> Fields:
         return {"lost": self._lease.lost is not None}
+
+    async def lease_maintain_many(self, request: Fields) -> None:
+        for lease in request["leases"]:
+            client = self._client.with_token(lease["token"])
+            self._many_leases.append(await result(client.maintain_lease(lease["id"])))
+
+    async def lease_lost_ids(self, _: Fields) -> Fields:
+        return {"ids": [lease.id for lease in self._many_leases if lease.lost]}
+
+    async def lease_work(self, request: Fields) -> Fields:
+        try:
+            if isinstance(self._lease, tenure.MaintainedLease):
+                stop = threading.Event()
+                with self._lease.guard(stop.set):
+                    stop.wait(request["seconds"])
+            else:
+                await self._lease.run(asyncio.sleep, request["seconds"])
+        except tenure.LeaseLostError:
+            return {"cancelled": True}
+
+        return {"cancelled": False}
+
+    async def lease_watch_many(self, request: Fields) -> None:
+        for _ in range(request["count"]):
+            follow = follow_leases(self._client, request["prefix"])
+            if isinstance(self._client, tenure.Client):
+                threading.Thread(target=asyncio.run, args=[follow], daemon=True).start()
+            else:
+                self._watch_tasks.append(asyncio.create_task(follow))
 
     async def lease_watch(self, request: Fields) -> None:
         await close(self._lease_watch)

@@ -47,7 +47,7 @@ from ._kv import Kv, KvMetadata, KvSecret, KvVersion
 from ._lease_renewer import LeaseLoss
 from ._lease_watch import LeaseChanges, LeaseEvent, LeaseEventKind, LeaseWatch
 from ._leases import LeaseInfo, LeaseList
-from ._maintained_lease import MaintainedLease
+from ._maintained_lease import LeaseLostError, MaintainedLease
 from ._mfa import MfaMethod, MfaRequirement
 from ._pki import Certificate, Pki, SignedCertificate
 from ._responses import ListResponse, RawBody, Response, WrapInfo
@@ -100,6 +100,7 @@ __all__ = [
     "LeaseInfo",
     "LeaseList",
     "LeaseLoss",
+    "LeaseLostError",
     "LeaseWatch",
     "ListResponse",
     "MaintainedLease",

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import TYPE_CHECKING, Protocol
 
-from ._convert import to_seconds
+from ._convert import to_datetime, to_seconds
 from ._errors import ConfigError
 from ._files import StrPath, read_credential
 from ._secret import Secret
@@ -18,7 +19,13 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class TokenInfo:
-    """A token and its details. `ttl` is in seconds, and `None` if the token never expires."""
+    """A token and its details.
+
+    Attributes:
+        ttl: The remaining seconds, or `None` if the token never expires.
+        ancestor_expire_time: Set by a lookup if an ancestor expires before the token does. The
+            token is revoked at that time, unless the ancestor is renewed.
+    """
 
     token: Secret
     accessor: str
@@ -32,6 +39,7 @@ class TokenInfo:
     entity_id: str = ""
     identity_policies: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+    ancestor_expire_time: datetime | None = None
 
     @classmethod
     def from_auth(cls, auth: token_pb2.Auth) -> TokenInfo:
@@ -66,6 +74,7 @@ class TokenInfo:
             orphan=info.orphan,
             entity_id=info.entity_id,
             identity_policies=tuple(info.identity_policies),
+            ancestor_expire_time=to_datetime(info.ancestor_expire_time),
         )
 
 

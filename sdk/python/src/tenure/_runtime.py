@@ -58,7 +58,7 @@ class _Blocking:
         self, attempt: Callable[[], T | None], timeout: float, *signals: Signal
     ) -> T | None:
         deadline, woken = time.monotonic() + timeout, threading.Event()
-        with _subscribed(woken.set, signals):
+        with subscribed(woken.set, signals):
             while not (result := attempt()) and (left := deadline - time.monotonic()) > 0:
                 woken.wait(min(left, threading.TIMEOUT_MAX))
                 woken.clear()
@@ -84,7 +84,7 @@ class _Asyncio:
         self, attempt: Callable[[], T | None], timeout: float, *signals: Signal
     ) -> T | None:
         deadline, woken = time.monotonic() + timeout, asyncio.Event()
-        with _subscribed(_setter(woken), signals), contextlib.ExitStack() as timers:
+        with subscribed(_setter(woken), signals), contextlib.ExitStack() as timers:
             while not (result := attempt()) and (left := deadline - time.monotonic()) > 0:
                 if left < math.inf:
                     timers.callback(asyncio.get_running_loop().call_later(left, woken.set).cancel)
@@ -99,7 +99,8 @@ ASYNCIO: Runtime = _Asyncio()
 
 
 @contextlib.contextmanager
-def _subscribed(callback: Callable[[], None], signals: Sequence[Signal]) -> Iterator[None]:
+def subscribed(callback: Callable[[], None], signals: Sequence[Signal]) -> Iterator[None]:
+    """Runs `callback` after each signal during the block."""
     for signal in signals:
         signal.add(callback)
     try:
