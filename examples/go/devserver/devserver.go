@@ -3,6 +3,7 @@ package devserver
 
 import (
 	"bufio"
+	"io"
 	"os"
 	"os/exec"
 	"strings"
@@ -27,7 +28,8 @@ func Start(t testing.TB) *tenure.Client {
 func run(t testing.TB) string {
 	server := exec.Command("tenure", "server", "-dev", "-dev-no-store-token",
 		"-dev-root-token-id=root", "-dev-listen-address=127.0.0.1:0", "-log-level=error")
-	server.Stderr = os.Stderr
+	// If the server inherited the file itself, go test would wait for the server after a panic.
+	server.Stderr = struct{ io.Writer }{os.Stderr}
 	output, err := server.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
