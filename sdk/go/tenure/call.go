@@ -21,7 +21,7 @@ import (
 
 // neverEmpty matches the methods whose response always has content.
 var neverEmpty = regexp.MustCompile(`^/tenure\.v1\.\w+/((Login|Lookup|Renew)\w*|CreateToken|ValidateMfa|` +
-	`GrantLease|Init|GetSealStatus|Unseal|` +
+	`GrantLease|ReadLeasePayload|Init|GetSealStatus|Unseal|` +
 	`GetSecret(Metadata)?|(Issue\w+|GetStatic)Credential|Encrypt|RewrapCiphertext|Sign|Generate(Hmac|DataKey)|Batch\w+)$`)
 
 // call is a unary call, and whether it can be resent.
@@ -38,6 +38,8 @@ type call struct {
 	idempotent bool
 	// repeatable is set if resending is harmless with the same token, to which a request ID is scoped.
 	repeatable bool
+	// maybeApplied is set once an attempt, with any token, has had an unknown outcome.
+	maybeApplied bool
 }
 
 // newCall adds a request ID where one is accepted. It does not modify the caller's request.
@@ -46,7 +48,7 @@ func newCall(method string, request proto.Message, reply any, options []grpc.Cal
 	message := request.ProtoReflect()
 	id := message.Descriptor().Fields().ByName("request_id")
 	switch {
-	case c.idempotent || (id != nil && message.Has(id)):
+	case c.idempotent || (id != nil && message.Has(id)), method == revokeSelfMethod, method == revokeLeaseMethod:
 		c.repeatable = true
 	case id == nil || !message.IsValid():
 	case isSystemPath(method, request):
@@ -62,6 +64,26 @@ func newCall(method string, request proto.Message, reply any, options []grpc.Cal
 	}
 	return c, nil
 }
+
+// resendRule returns when a session may send the call again with its next token.
+func (c *call) resendRule() resendRule {
+	switch {
+	case c.revokesOwnToken():
+		return resendNever
+	case c.idempotent:
+		return resendAlways
+	}
+
+	// A request ID is scoped to its token, so it cannot protect a write that is sent with another.
+	return resendUnlessApplied
+}
+
+// waitsInFull reports whether one attempt may take all of the call's time: there is only one chance,
+// or the server waits for an external system.
+func (c *call) waitsInFull() bool { return !c.repeatable || c.method == revokeLeaseMethod }
+
+// path returns the path of a generic call without its outer slashes, or "" for any other call.
+func (c *call) path() string { return strings.TrimRight(genericPath(c.method, c.request), "/") }
 
 // rejectsRequestID reports whether the server accepts no request ID for the call's path. Only the
 // server can tell that shop/sys/auth is a system path of a namespace, and not a path in a mount.

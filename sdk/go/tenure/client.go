@@ -83,8 +83,9 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 	call.wrapTTL = requestedWrapTTL(ctx, options)
 	ctx, cancel := c.transport.bound(ctx)
 	defer cancel()
-	return c.guard.check(c.namespace, message, func() error {
-		return c.authenticated(ctx, call.idempotent, func(token Secret) error {
+
+	err = c.guard.check(c.namespace, message, func() error {
+		return c.authenticated(ctx, call.resendRule(), func(token Secret) error {
 			err := c.transport.invoke(ctx, token, call)
 			if rejectsRequestID(err) && call.request != message {
 				call.request, call.repeatable = message, false
@@ -93,6 +94,10 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 			return err
 		})
 	})
+	if call.isConfirmedBy(err) {
+		return nil
+	}
+	return err
 }
 
 // NewStream opens a stream on one node, and does not resume it. Use it through a stub, or use
@@ -100,10 +105,10 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 // [ErrUnavailable] if Recv waits 12 seconds for the response to a message.
 func (c *Client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (stream grpc.ClientStream, err error) {
 	namespace := c.namespaceFor(method)
-	policy := retryPolicy{repeatable: true, oneNode: oneNodeMethod.MatchString(method)}
+	policy := retryPolicy{repeatable: true, oneNode: oneNodeMethod.MatchString(method), isStream: true}
 	opening, cancel := c.transport.bound(ctx)
 	defer cancel()
-	err = c.authenticated(opening, true, func(token Secret) error {
+	err = c.authenticated(opening, resendAlways, func(token Secret) error {
 		return c.transport.retry(opening, policy, func(attempt context.Context, n *node, conn *connection) *Error {
 			if err := n.probe(c.transport.outgoing(attempt, Secret{}), conn); err != nil {
 				return err
@@ -121,9 +126,9 @@ func (c *Client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method st
 }
 
 // authenticated calls send with the client's token or its session's.
-func (c *Client) authenticated(ctx context.Context, idempotent bool, send func(Secret) error) error {
+func (c *Client) authenticated(ctx context.Context, rule resendRule, send func(Secret) error) error {
 	if c.session != nil && strings.HasPrefix(c.namespace, c.session.anonymous.namespace) {
-		return c.session.withLogin(ctx, idempotent, func(l *login) error { return send(l.client.token) })
+		return c.session.withLogin(ctx, rule, func(l *login) error { return send(l.client.token) })
 	}
 
 	// Outside its namespace, a valid token is rejected as invalid. That must not cause a login.

@@ -88,7 +88,7 @@ func (e *Error) Is(target error) bool {
 	case ErrInvalidToken:
 		return e.Reason == "INVALID_TOKEN"
 	case ErrWrongCredentials:
-		return e.Reason == "WRONG_CREDENTIALS"
+		return e.Reason == "WRONG_CREDENTIALS" || e.Reason == "ENTITY_DISABLED"
 	case ErrMFARequired:
 		return e.MFARequirement != nil
 	case ErrCASMismatch:

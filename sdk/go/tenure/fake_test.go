@@ -37,6 +37,8 @@ var (
 	sealed        = failure(codes.Unavailable, "SEALED", "no")
 	denied        = failure(codes.PermissionDenied, "PERMISSION_DENIED", "no")
 	invalidToken  = failure(codes.Unauthenticated, "INVALID_TOKEN", "no")
+	leaseNotFound = failure(codes.NotFound, "LEASE_NOT_FOUND", "no")
+	compacted     = failure(codes.OutOfRange, "COMPACTED", "no")
 	unknownMethod = failure(codes.Unimplemented, "UNKNOWN_METHOD", "no")
 	wrongLogin    = failure(codes.InvalidArgument, "WRONG_CREDENTIALS", "no")
 )

@@ -2,6 +2,7 @@ package tenure
 
 import (
 	"context"
+	"errors"
 	"sort"
 	"time"
 
@@ -91,10 +92,27 @@ func (c *Client) LookupLease(ctx context.Context, id string) (Lease, error) {
 	}, err
 }
 
-// LeasePayload returns the data that a lease was granted with. It is empty for another token's lease.
+// LeasePayload returns the data that a lease was granted with. For another token's lease, it needs read
+// on sys/leases/payload/<id>. Without that, it fails with [ErrNotFound], or if the caller can look up
+// the lease, with [ErrPermissionDenied].
 func (c *Client) LeasePayload(ctx context.Context, id string) (Secret, error) {
-	response, err := tenurev1.NewLeaseServiceClient(c).LookupLease(ctx, &tenurev1.LookupLeaseRequest{LeaseId: id})
-	return NewSecret(string(response.GetLease().GetPayload())), err
+	leases := tenurev1.NewLeaseServiceClient(c)
+	own, lookupErr := leases.LookupLease(ctx, &tenurev1.LookupLeaseRequest{LeaseId: id})
+	if lookupErr != nil && !errors.Is(lookupErr, ErrNotFound) && !errors.Is(lookupErr, ErrPermissionDenied) {
+		return Secret{}, lookupErr
+	}
+
+	// An empty payload is present, and a hidden one is not.
+	if payload := own.GetLease().GetPayload(); payload != nil {
+		return NewSecret(string(payload)), nil
+	}
+
+	shared, err := leases.ReadLeasePayload(ctx, &tenurev1.ReadLeasePayloadRequest{LeaseId: id})
+	if errors.Is(err, ErrPermissionDenied) && errors.Is(lookupErr, ErrNotFound) {
+		// The owner of a revoked lease must not be told that it lacks a permission.
+		err = lookupErr
+	}
+	return NewSecret(string(shared.GetLease().GetPayload())), err
 }
 
 // ListLeases returns all of the caller's leases under a prefix, or with sudo, those of all tokens. An
@@ -130,7 +148,9 @@ func (c *Client) RenewLease(ctx context.Context, id string, increment time.Durat
 	return toLease(response), err
 }
 
-// RevokeLease revokes a lease, and waits until its credential is revoked too.
+// RevokeLease revokes a lease, and waits until its credential is revoked too. It is resent after
+// an unknown outcome. If the resent call finds no lease, it succeeds for a caller with sudo. Any other
+// caller gets [ErrNotFound] with [Error.MaybeApplied], because the lease may be another token's.
 func (c *Client) RevokeLease(ctx context.Context, id string) error {
 	_, err := tenurev1.NewLeaseServiceClient(c).RevokeLease(ctx, &tenurev1.RevokeLeaseRequest{LeaseId: id})
 	return err

@@ -1,6 +1,7 @@
 package tenure
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -45,7 +46,7 @@ func TestALostLeaseReportsItsCause(t *testing.T) {
 		renewal script
 		want    LossCause
 	}{
-		"not found":     {script{failure(codes.NotFound, "LEASE_NOT_FOUND", "no")}, LossRevoked},
+		"not found":     {script{leaseNotFound}, LossRevoked},
 		"not renewable": {script{failure(codes.FailedPrecondition, "LEASE_NOT_RENEWABLE", "no")}, LossExpired},
 		"max TTL":       {script{failure(codes.FailedPrecondition, "LEASE_MAX_TTL_REACHED", "no")}, LossMaxTTL},
 		"capped":        {renewedFor(leaseRenewalCutoff), LossMaxTTL},
@@ -75,7 +76,7 @@ func TestALeaseIsLostBeforeTheServerExpiresIt(t *testing.T) {
 func TestALeaseIsLostWithItsNamespace(t *testing.T) {
 	f := newFake(t).on(renewLease, renewedFor(time.Hour), script{failure(codes.PermissionDenied, "PERMISSION_DENIED", "no")})
 	f.on("NamespaceService/CheckNamespaceSupport", script{&tenurev1.CheckNamespaceSupportResponse{NamespacePath: "shop/"}})
-	f.on("LeaseService/LookupLease", script{failure(codes.NotFound, "LEASE_NOT_FOUND", "no")})
+	f.on("LeaseService/LookupLease", script{leaseNotFound})
 	lease := must(must(newClient(t, f.address).WithNamespace("shop")).MaintainLease(ctx, "a"))
 
 	expectError(t, errorOf(lease.renew(ctx)), ErrPermissionDenied)
@@ -119,6 +120,50 @@ func TestALeaseIsRenewedWithItsOwnTokenUntilTheSessionCloses(t *testing.T) {
 	_ = session.Close()
 	<-lease.Lost()
 	expectError(t, lease.Err(), ErrClosed)
+}
+
+func TestALeasesContextEndsWithItsLossOrClose(t *testing.T) {
+	client := newClient(t, newFake(t).on(renewLease, renewedFor(time.Hour)).address)
+	starting, cancel := context.WithCancel(ctx)
+	revoked := must(client.MaintainLease(starting, "a"))
+	closed := must(client.MaintainLease(starting, "b"))
+	cancel()
+	work := revoked.Context()
+	expect(t, work.Err(), nil)
+
+	revoked.life.invalidate()
+	expect(t, sleep(limited(t), forever, work.Done()), true)
+	expect(t, closed.Context().Err(), nil)
+
+	_ = closed.Close()
+	expectError(t, closed.Context().Err(), context.Canceled)
+}
+
+func TestAPayloadIsReadOrItsErrorReturned(t *testing.T) {
+	info := func(payload []byte) *tenurev1.LeaseInfo { return &tenurev1.LeaseInfo{LeaseId: "a", Payload: payload} }
+	hidden := &tenurev1.LookupLeaseResponse{Lease: info(nil)}
+	shared := &tenurev1.ReadLeasePayloadResponse{Lease: info([]byte("abc"))}
+
+	for name, test := range map[string]struct {
+		lookup, read any
+		want         string
+		wantErr      error
+	}{
+		"own and empty":     {&tenurev1.LookupLeaseResponse{Lease: info([]byte{})}, denied, "", nil},
+		"shared":            {notFoundAmongOwn, shared, "abc", nil},
+		"lookup is denied":  {denied, shared, "abc", nil},
+		"sudo":              {hidden, shared, "abc", nil},
+		"sudo without read": {hidden, denied, "", ErrPermissionDenied},
+		"own and revoked":   {notFoundAmongOwn, denied, "", ErrNotFound},
+	} {
+		f := newFake(t).on("LeaseService/LookupLease", script{test.lookup}).on("LeaseService/ReadLeasePayload", script{test.read})
+
+		payload, err := newClient(t, f.address).LeasePayload(ctx, "a")
+
+		if payload.Expose() != test.want || !errors.Is(err, test.wantErr) {
+			t.Errorf("%s: got %q and the error %v, want %q and %v", name, payload.Expose(), err, test.want, test.wantErr)
+		}
+	}
 }
 
 func TestLeasesAreListedToTheEnd(t *testing.T) {

@@ -30,6 +30,8 @@ type lifetime struct {
 	cutoff time.Duration
 	// changed wakes one reader after a renewal or a revocation.
 	changed chan struct{}
+	// stale wakes keepRenewed for an early renewal.
+	stale chan struct{}
 	// due is closed when the replacement should start.
 	due     chan struct{}
 	dueOnce sync.Once
@@ -37,13 +39,14 @@ type lifetime struct {
 	mu        sync.Mutex
 	expiresAt time.Time
 	// loss is set once the server has reported that the token or lease is invalid.
-	loss LossCause
+	loss   LossCause
+	lostAt time.Time
 }
 
 func newLifetime(requestedAt time.Time, ttl time.Duration, renewable bool) *lifetime {
 	return &lifetime{
 		requestedAt: requestedAt, ttl: ttl, renewable: renewable,
-		delay: renewalDelay, cutoff: renewalCutoff, changed: make(chan struct{}, 1),
+		delay: renewalDelay, cutoff: renewalCutoff, changed: make(chan struct{}, 1), stale: make(chan struct{}, 1),
 		due: make(chan struct{}), expiresAt: requestedAt.Add(ttl),
 	}
 }
@@ -62,6 +65,13 @@ func (l *lifetime) valid() bool { return l.remaining() > 0 }
 
 func (l *lifetime) isRevoked() bool { return l.reportedLoss() != "" }
 
+// wasRevokedWithin reports whether the loss was reported before this age, and before the first TTL ran out.
+func (l *lifetime) wasRevokedWithin(age time.Duration) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.loss != "" && l.lostAt.Sub(l.requestedAt) < clamp(age, 0, l.ttl)
+}
+
 func (l *lifetime) reportedLoss() LossCause {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -74,12 +84,12 @@ func (l *lifetime) invalidate() { l.lose(LossRevoked) }
 func (l *lifetime) lose(cause LossCause) {
 	l.mu.Lock()
 	if l.loss == "" {
-		l.loss = cause
+		l.loss, l.lostAt = cause, time.Now()
 	}
 	l.mu.Unlock()
 
 	l.markDue()
-	l.notify()
+	notify(l.changed)
 }
 
 func (l *lifetime) setExpiry(expiresAt time.Time) {
@@ -87,12 +97,19 @@ func (l *lifetime) setExpiry(expiresAt time.Time) {
 	l.expiresAt = expiresAt
 	l.mu.Unlock()
 
-	l.notify()
+	notify(l.changed)
 }
 
-func (l *lifetime) notify() {
+// renewNow requests a renewal, because the server may have an earlier expiry time, or none.
+func (l *lifetime) renewNow() {
+	if l.renewable {
+		notify(l.stale)
+	}
+}
+
+func notify(reader chan<- struct{}) {
 	select {
-	case l.changed <- struct{}{}:
+	case reader <- struct{}{}:
 	default:
 	}
 }
@@ -122,7 +139,7 @@ func (l *lifetime) keepRenewed(ctx context.Context, log Logger, renew func(conte
 	defer l.markDue()
 	ttl, final, delays := l.ttl, false, backoff{100 * time.Millisecond}
 	next := l.requestedAt.Add(l.delay(ttl))
-	for sleep(ctx, time.Until(next), nil) && l.renewable && l.valid() {
+	for sleep(ctx, time.Until(next), l.stale) && l.renewable && l.valid() {
 		sentAt := time.Now()
 		attempt, cancel := context.WithTimeout(ctx, clamp(l.remaining()/3, time.Second, 10*time.Second))
 		granted, err := renew(attempt)
@@ -142,7 +159,7 @@ func (l *lifetime) keepRenewed(ctx context.Context, log Logger, renew func(conte
 			final = final || !IsTransient(err)
 			next = time.Now().Add(delays.next(clamp(l.remaining()/8, 250*time.Millisecond, 30*time.Second)))
 		default:
-			// A shorter TTL than before means that the max TTL capped it.
+			// A shorter TTL than before means that the max TTL capped it, or that a restore undid an increment.
 			final, ttl, delays = final || granted < ttl, granted, backoff{100 * time.Millisecond}
 			l.setExpiry(sentAt.Add(ttl))
 			next = sentAt.Add(l.delay(ttl))

@@ -3,7 +3,6 @@ package tenure
 import (
 	"bytes"
 	"crypto/sha256"
-	"errors"
 	"strings"
 	"sync"
 
@@ -33,7 +32,9 @@ func (g *lockoutGuard) check(namespace string, request proto.Message, send func(
 	if rejection, ok := g.rejected.Load(hash); ok {
 		return rejection.(error)
 	}
-	if err = send(); errors.Is(err, ErrWrongCredentials) {
+
+	// ENTITY_DISABLED also matches ErrWrongCredentials, but does not count towards a lockout.
+	if err = send(); reasonOf(err) == "WRONG_CREDENTIALS" {
 		g.rejected.Store(hash, err)
 	}
 	return err

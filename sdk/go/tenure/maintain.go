@@ -70,7 +70,7 @@ func (issue issuer[T]) once(ctx context.Context, s *Session) (result *issued[T],
 	ctx, cancel := s.anonymous.transport.bound(ctx)
 	defer cancel()
 	// A credential from an earlier attempt was revoked with the rejected token.
-	err = s.withLogin(ctx, true, func(owner *login) error {
+	err = s.withLogin(ctx, resendAlways, func(owner *login) error {
 		requestedAt := time.Now()
 		value, lease, err := issue(ctx, owner.client)
 		if err != nil {

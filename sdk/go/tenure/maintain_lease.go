@@ -85,7 +85,7 @@ func (c *Client) MaintainLease(ctx context.Context, id string) (*MaintainedLease
 	defer cancel()
 
 	var m *MaintainedLease
-	err := c.authenticated(ctx, true, func(token Secret) error {
+	err := c.authenticated(ctx, resendAlways, func(token Secret) error {
 		m = &MaintainedLease{id: id, client: c.WithToken(token), scope: c.scope().child()}
 		return m.start(ctx)
 	})
@@ -188,7 +188,8 @@ func (m *MaintainedLease) run(ctx context.Context) {
 // renew returns the time for which both the lease and its token are valid.
 func (m *MaintainedLease) renew(ctx context.Context) (time.Duration, error) {
 	lease, cause, err := m.renewOrLookUp(ctx)
-	if errors.Is(err, ErrPermissionDenied) && m.client.namespace != "" {
+	if errors.Is(err, ErrPermissionDenied) {
+		// The denial may hide a revocation, or the deletion of the namespace.
 		checkLeaseByID(ctx, m.client, m.id, m.life)
 	}
 

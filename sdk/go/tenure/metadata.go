@@ -14,6 +14,7 @@ import (
 const (
 	namespaceKey = "x-vault-namespace"
 	wrapTTLKey   = "x-vault-wrap-ttl"
+	retryKey     = "x-tenure-retry"
 	wrapInfoKey  = "tenure-wrap-info-bin"
 )
 

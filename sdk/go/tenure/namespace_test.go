@@ -118,7 +118,7 @@ func TestANewSocketIsCheckedAgain(t *testing.T) {
 	must(client.KV("").Get(ctx, "a"))
 
 	f.on(supportCheck, oldServer)
-	conn, _ := client.transport.nodes[0].connection()
+	conn := client.transport.nodes[0].conns[0]
 	eventually(t, "the socket is closed", func() bool { return conn.GetState() != connectivity.Ready || !conn.gate.isOpen() })
 
 	// This call has already passed the check when the socket is replaced.

@@ -23,9 +23,11 @@ import (
 const (
 	maxResponseBytes = 16 << 20
 	connectTimeout   = 5 * time.Second
+	// maxStreamsPerConnection is below the 100 that HAProxy allows, to leave room for health checks.
+	maxStreamsPerConnection = 90
 )
 
-// node is one server address and its connection.
+// node is one server address and its connections.
 type node struct {
 	address  string
 	hostPort string
@@ -40,7 +42,7 @@ type node struct {
 	responsive atomic.Bool
 
 	mu     sync.Mutex
-	conn   *connection
+	conns  []*connection
 	closed bool
 }
 
@@ -50,6 +52,9 @@ type connection struct {
 	gate    *namespaceGate
 	calls   *openCalls
 	created time.Time
+	// isForStreams is set if the connection carries only streams. A peer limits the concurrent calls on
+	// a connection, so streams would block the unary calls behind them.
+	isForStreams bool
 }
 
 func newNode(address string, s *settings) (*node, error) {
@@ -71,16 +76,33 @@ func newNode(address string, s *settings) (*node, error) {
 	return &node{address: address, hostPort: hostPort, usesTLS: parsed.Scheme == "https", settings: s}, nil
 }
 
-// connection returns the node's connection, which is created on first use.
-func (n *node) connection() (*connection, *Error) {
+// beginAttempt counts an attempt on a connection, which it creates if necessary. Unary calls share one
+// connection, and streams get as many others as they need.
+func (n *node) beginAttempt(isStream bool) (*connection, *Error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
 		return nil, clientClosed()
 	}
-	if n.conn != nil {
-		return n.conn, nil
+
+	for _, conn := range n.conns {
+		if conn.isForStreams == isStream && (!isStream || conn.calls.count() < maxStreamsPerConnection) {
+			conn.calls.attempts.Add(1)
+			return conn, nil
+		}
 	}
+
+	conn, err := n.newConnection(isStream)
+	if err != nil {
+		return nil, err
+	}
+
+	n.conns = append(n.conns, conn)
+	conn.calls.attempts.Add(1)
+	return conn, nil
+}
+
+func (n *node) newConnection(isForStreams bool) (*connection, *Error) {
 	// Dial and WithInsecure are deprecated, but Debian's grpc-go lacks their successors.
 	security := grpc.WithInsecure()
 	if n.usesTLS {
@@ -107,8 +129,7 @@ func (n *node) connection() (*connection, *Error) {
 	if err != nil {
 		return nil, n.convert(err, false)
 	}
-	n.conn = &connection{conn, gate, calls, time.Now()}
-	return n.conn, nil
+	return &connection{conn, gate, calls, time.Now(), isForStreams}, nil
 }
 
 // dial ignores proxy variables, as the other SDKs do.
@@ -126,26 +147,28 @@ func (n *node) dial(ctx context.Context) (net.Conn, error) {
 	return &prefaceConn{Conn: conn, node: n}, nil
 }
 
-// detach returns the connection, if any, for the caller to close. Unless this is final, the next
+// detach returns the connections, for the caller to close. Unless this is final, the next
 // call creates another.
-func (n *node) detach(final bool) *connection {
+func (n *node) detach(final bool) []*connection {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	conn := n.conn
-	n.conn, n.closed = nil, n.closed || final
-	return conn
+	conns := n.conns
+	n.conns, n.closed = nil, n.closed || final
+	return conns
 }
 
-// detachIfCurrent makes the next call create another connection, unless conn is already detached.
+// detachIfCurrent makes later calls use another connection, unless conn is already detached.
 func (n *node) detachIfCurrent(conn *connection) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.conn != conn {
-		return false
-	}
 
-	n.conn = nil
-	return true
+	for i, current := range n.conns {
+		if current == conn {
+			n.conns = append(n.conns[:i], n.conns[i+1:]...)
+			return true
+		}
+	}
+	return false
 }
 
 // probe returns an error that is safe to retry unless the node responds to a health check.

@@ -31,9 +31,8 @@ func (t *transport) redial(n *node, conn *connection) {
 }
 
 func (c *connection) closeWhenIdle(ctx context.Context) {
-	// The first wait is for calls that have chosen this connection, but have not started yet.
 	for sleep(ctx, idleCheckInterval, nil) {
-		if c.calls.areFinished() {
+		if c.calls.count() == 0 {
 			break
 		}
 	}
@@ -50,16 +49,15 @@ type openCalls struct {
 	streams []context.Context
 }
 
-func (o *openCalls) areFinished() bool {
+// count returns the number of open calls. A stream counts twice while it is being opened.
+func (o *openCalls) count() int {
 	// An attempt adds its stream before it finishes, so the order matters.
-	if o.attempts.Load() > 0 {
-		return false
-	}
+	attempts := int(o.attempts.Load())
 
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.forgetFinishedStreams()
-	return len(o.streams) == 0
+	return attempts + len(o.streams)
 }
 
 // forgetFinishedStreams needs the lock.

@@ -20,14 +20,18 @@ func (l *login) watchRevocations(ctx context.Context, tried chan struct{}) {
 	var once sync.Once
 	markTried := func() { once.Do(func() { close(tried) }) }
 	defer markTried()
-	watch := l.client.WatchLeases(ctx, &tenurev1.WatchRequest{Accessor: l.accessor, EndsOnly: true})
+	watch := l.client.watchEnds(ctx, &tenurev1.WatchRequest{Accessor: l.accessor})
 	defer watch.Close()
-	watch.stream.timeout = l.client.transport.attemptTimeout
-	for delays := (backoff{firstRetry}); ; {
+
+	for delays, hasFailed := (backoff{firstRetry}), false; ; {
 		resumed := watch.request.StartRevision != nil
 		message, err := watch.Next()
 		switch {
 		case err == nil:
+			// A restore can bring back an earlier expiry time of the token, too.
+			if !resumed && hasFailed {
+				l.life.renewNow()
+			}
 			if !resumed {
 				l.checkLeases(ctx)
 			}
@@ -44,24 +48,32 @@ func (l *login) watchRevocations(ctx context.Context, tried chan struct{}) {
 			l.client.transport.log.Debug("stopped watching the token for revocations", "error", err)
 			return
 		}
-		markTried()
 
-		limit := maxRejectedRetry
-		if errors.Is(err, ErrUnavailable) {
-			limit = maxRetry
-		}
-		if !sleep(ctx, delays.next(limit), nil) {
+		hasFailed = true
+		markTried()
+		if !sleep(ctx, watchRetryDelay(&delays, err), nil) {
 			return
 		}
 	}
 }
 
-// applyEvents invalidates the leases that have expired or were revoked.
-func (l *login) applyEvents(events []*tenurev1.LeaseEvent) {
-	if len(events) == 0 {
-		return
-	}
+// watchEnds returns a watch of expiries and revocations, whose reader retries it after a failure.
+func (c *Client) watchEnds(ctx context.Context, request *tenurev1.WatchRequest) *LeaseWatch {
+	watch := c.WatchLeases(ctx, request)
+	watch.request.EndsOnly = true
+	watch.stream.timeout = c.transport.attemptTimeout
+	return watch
+}
 
+func watchRetryDelay(delays *backoff, err error) time.Duration {
+	if errors.Is(err, ErrUnavailable) {
+		return delays.next(maxRetry)
+	}
+	return delays.next(maxRejectedRetry)
+}
+
+// lossCauses maps the IDs of the leases that have expired or were revoked to the cause.
+func lossCauses(events []*tenurev1.LeaseEvent) map[string]LossCause {
 	causes := map[string]LossCause{}
 	for _, event := range events {
 		causes[event.GetLeaseId()] = LossRevoked
@@ -69,7 +81,12 @@ func (l *login) applyEvents(events []*tenurev1.LeaseEvent) {
 			causes[event.GetLeaseId()] = LossExpired
 		}
 	}
+	return causes
+}
 
+// applyEvents invalidates the leases that have expired or were revoked.
+func (l *login) applyEvents(events []*tenurev1.LeaseEvent) {
+	causes := lossCauses(events)
 	l.leases.Range(func(life, id any) bool {
 		if cause, ok := causes[id.(string)]; ok {
 			life.(*lifetime).lose(cause)
@@ -78,9 +95,11 @@ func (l *login) applyEvents(events []*tenurev1.LeaseEvent) {
 	})
 }
 
-// checkLeases finds the leases that were revoked, or lost in a restore, while there was no watch.
+// checkLeases finds the leases that were revoked while there was no watch. It also renews them, because
+// a restore can bring back an earlier expiry time.
 func (l *login) checkLeases(ctx context.Context) {
 	l.leases.Range(func(life, id any) bool {
+		life.(*lifetime).renewNow()
 		checkLease(ctx, l.client, id.(string), life.(*lifetime))
 		return true
 	})
@@ -112,57 +131,5 @@ func checkLease(ctx context.Context, c *Client, id string, life *lifetime) {
 	case err == nil && lease.TTL == 0 && lease.ExpiresAt.IsZero():
 		// A revoked lease is returned like this until its credential has been deleted.
 		life.invalidate()
-	}
-}
-
-// sharedWatches runs one watch for all maintained leases of a token, whose streams the server limits.
-type sharedWatches struct {
-	mu      sync.Mutex
-	watches map[watchKey]*sharedWatch
-}
-
-type watchKey struct{ token, namespace string }
-
-type sharedWatch struct {
-	login
-	users int
-}
-
-// add reports the revocation of a lease to its lifetime, until remove is called.
-func (s *sharedWatches) add(c *Client, id string, life *lifetime) (remove func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.watches == nil {
-		s.watches = map[watchKey]*sharedWatch{}
-	}
-
-	key := watchKey{c.token.Expose(), c.namespace}
-	w, running := s.watches[key]
-	if !running {
-		w = &sharedWatch{login: login{client: c, life: newLifetime(time.Now(), forever, false), scope: c.transport.scope.child()}}
-		s.watches[key] = w
-		w.scope.spawn(w.run)
-	}
-	w.users++
-	w.leases.Store(life, id)
-
-	return func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-
-		w.leases.Delete(life)
-		if w.users--; w.users == 0 {
-			delete(s.watches, key)
-			w.scope.close()
-		}
-	}
-}
-
-func (w *sharedWatch) run(ctx context.Context) {
-	w.watchRevocations(ctx, make(chan struct{}))
-
-	// A watch also rejects a valid token outside its namespace, so confirm each loss.
-	if w.life.isRevoked() {
-		w.checkLeases(ctx)
 	}
 }

@@ -4,18 +4,25 @@ package tenure
 
 import (
 	"regexp"
-	"strings"
+
+	"google.golang.org/grpc"
+
+	"tenure.example/sdk/go/tenurev1"
 )
 
 const sealMethod = "/tenure.v1.SealService/Seal"
 
 var (
-	// oneNodeMethod matches the methods that act on the node that receives them.
-	oneNodeMethod = regexp.MustCompile(`^/(grpc\.health\.v1\.Health/\w+|tenure\.v1\.(SealService/\w+|` +
-		`ClusterService/(Join|GetMetrics)|AuditService/(ListAuditDevices|(Enable|Disable)AuditDevice|HashAuditInput)))$`)
+	// oneNodeMethod matches the methods that act on the node that receives them. Status reads are not
+	// among them, because programs use those to find out whether the cluster is up.
+	oneNodeMethod = regexp.MustCompile(`^/tenure\.v1\.(SealService/(Init|Unseal|Seal)|ClusterService/(Join|GetMetrics)|` +
+		`AuditService/(ListAuditDevices|(Enable|Disable)AuditDevice))$`)
 	// oneNodePath matches the paths of those methods in generic calls.
-	oneNodePath = regexp.MustCompile(`^sys/(health|init|seal|seal-status|unseal|metrics|storage/raft/join|audit(-hash)?(/.*)?)$`)
+	oneNodePath = regexp.MustCompile(`^sys/(init|seal|unseal|metrics|storage/raft/join|audit(/.*)?)$`)
 )
+
+// firstNodeOnly is a call option that restricts any call to the first address.
+type firstNodeOnly struct{ grpc.EmptyCallOption }
 
 // retryPolicy specifies where and when a call is sent again.
 type retryPolicy struct {
@@ -26,15 +33,30 @@ type retryPolicy struct {
 	// stopIfSealed is set for Seal. Its retry could undo an unseal, or behind a load balancer, seal
 	// a second node.
 	stopIfSealed bool
+	// isStream selects a connection for streams.
+	isStream bool
 }
 
 func policyFor(c *call) retryPolicy {
-	path := strings.TrimRight(genericPath(c.method, c.request), "/")
+	path := c.path()
 	return retryPolicy{
 		repeatable:   c.repeatable,
-		oneNode:      oneNodeMethod.MatchString(c.method) || oneNodePath.MatchString(path),
+		oneNode:      isForOneNode(c, path),
 		stopIfSealed: c.method == sealMethod || path == "sys/seal",
 	}
+}
+
+func isForOneNode(c *call, path string) bool {
+	for _, option := range c.options {
+		if _, ok := option.(firstNodeOnly); ok {
+			return true
+		}
+	}
+
+	if _, isRead := c.request.(*tenurev1.ReadRequest); isRead && path == "sys/init" {
+		return false
+	}
+	return oneNodeMethod.MatchString(c.method) || oneNodePath.MatchString(path)
 }
 
 // route holds the nodes that one call may try, and records the results of its attempts.

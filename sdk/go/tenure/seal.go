@@ -23,7 +23,7 @@ type InitKeys struct {
 
 // SealStatus returns the status of the node at the first address. It needs no token.
 func (c *Client) SealStatus(ctx context.Context) (*tenurev1.SealStatus, error) {
-	response, err := c.anonymousSealStub().GetSealStatus(ctx, &tenurev1.GetSealStatusRequest{})
+	response, err := c.anonymousSealStub().GetSealStatus(ctx, &tenurev1.GetSealStatusRequest{}, firstNodeOnly{})
 	return response.GetStatus(), err
 }
 

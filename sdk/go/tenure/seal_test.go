@@ -17,9 +17,9 @@ func TestCallsOnOneNodeUseOnlyTheFirstAddress(t *testing.T) {
 	client := newClient(t, first.address+","+second.address)
 
 	for _, method := range []string{
-		"SealService/GetSealStatus", "SealService/Init", "SealService/Unseal", "SealService/Seal",
+		"SealService/Init", "SealService/Unseal", "SealService/Seal",
 		"ClusterService/Join", "ClusterService/GetMetrics", "AuditService/ListAuditDevices",
-		"AuditService/EnableAuditDevice", "AuditService/DisableAuditDevice", "AuditService/HashAuditInput",
+		"AuditService/EnableAuditDevice", "AuditService/DisableAuditDevice",
 	} {
 		for _, preferred := range []int32{0, 1} {
 			first.on(method, script{failure(codes.Unavailable, "NO_ACTIVE_NODE", "no")}, sealStatus)
@@ -30,6 +30,46 @@ func TestCallsOnOneNodeUseOnlyTheFirstAddress(t *testing.T) {
 			expect(t, len(second.received(method)), 0)
 			expect(t, client.transport.preferred.Load(), preferred)
 		}
+	}
+}
+
+func TestTheTypedSealStatusUsesOnlyTheFirstAddress(t *testing.T) {
+	first := newFake(t).on("SealService/GetSealStatus", sealStatus)
+	client := newClient(t, first.address+","+newFake(t).address)
+	client.transport.preferred.Store(1)
+
+	expect(t, errorOf(client.SealStatus(ctx)), nil)
+}
+
+func TestStatusReadsAndAuditHashesFailOver(t *testing.T) {
+	done := script{&emptypb.Empty{}}
+	f := newFake(t).on("SealService/GetSealStatus", sealStatus).on("AuditService/HashAuditInput", done)
+	f.on("SecretsService/Read", done).on("SecretsService/Write", done)
+	client := newClient(t, deadAddress+","+f.address)
+
+	for _, path := range []string{"sys/health", "/sys/seal-status/", "sys/init"} {
+		expect(t, errorOf(client.Read(ctx, path, nil)), nil)
+	}
+	expect(t, errorOf(client.Write(ctx, "sys/audit-hash/file", nil)), nil)
+
+	expect(t, errorOf(tenurev1.NewSealServiceClient(client).GetSealStatus(ctx, &tenurev1.GetSealStatusRequest{})), nil)
+	expect(t, errorOf(tenurev1.NewAuditServiceClient(client).HashAuditInput(ctx, &tenurev1.HashAuditInputRequest{})), nil)
+
+	// The fake has no health service, so this error is its response.
+	expect(t, reasonOf(client.Invoke(ctx, "/grpc.health.v1.Health/Check", &emptypb.Empty{}, &emptypb.Empty{})), "UNKNOWN_METHOD")
+}
+
+func TestGenericCallsOnOneNodeUseOnlyTheFirstAddress(t *testing.T) {
+	done := script{&emptypb.Empty{}}
+	first := newFake(t).on("SecretsService/Read", done).on("SecretsService/Write", done)
+	client := newClient(t, first.address+","+newFake(t).address)
+	client.transport.preferred.Store(1)
+
+	for _, path := range []string{"sys/init", "sys/unseal", "sys/seal", "sys/storage/raft/join", "sys/audit/file"} {
+		expect(t, errorOf(client.Write(ctx, path, nil)), nil)
+	}
+	for _, path := range []string{"sys/metrics", "sys/audit"} {
+		expect(t, errorOf(client.Read(ctx, path, nil)), nil)
 	}
 }
 

@@ -34,7 +34,7 @@ func TestAgainstAServer(t *testing.T) {
 		"identity tokens": testIdentityTokens, "wrapping": testWrapping, "mfa": testMFA,
 		"namespaces": testNamespaces, "namespace sessions": testNamespaceSessions, "login in a parent": testLoginInAParent,
 		"mount in a child": testMountInAChild, "tokens": testTokens, "granted leases": testGrantedLeases,
-		"maintained leases": testMaintainedLeases,
+		"maintained leases": testMaintainedLeases, "shared watches": testSharedWatches,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, root) })
 	}

@@ -126,8 +126,17 @@ func (s *Session) validLogin(ctx context.Context) (*login, error) {
 	}
 }
 
-// withLogin calls send with a valid token, and once more with the next if the server rejects it.
-func (s *Session) withLogin(ctx context.Context, idempotent bool, send func(*login) error) error {
+// resendRule specifies whether a call whose token was rejected is sent again with the next token.
+type resendRule int
+
+const (
+	resendAlways resendRule = iota
+	resendUnlessApplied
+	resendNever
+)
+
+// withLogin calls send with a valid token. If the server rejects it, rule decides on one more call.
+func (s *Session) withLogin(ctx context.Context, rule resendRule, send func(*login) error) error {
 	for resent := false; ; resent = true {
 		current, err := s.validLogin(ctx)
 		if err != nil {
@@ -137,8 +146,7 @@ func (s *Session) withLogin(ctx context.Context, idempotent bool, send func(*log
 			return err
 		}
 		current.life.invalidate()
-		// A request ID is scoped to its token, so it cannot protect a write that is sent with another.
-		if resent || (maybeApplied(err) && !idempotent) {
+		if resent || rule == resendNever || (rule == resendUnlessApplied && maybeApplied(err)) {
 			return err
 		}
 	}
@@ -148,26 +156,51 @@ func (s *Session) withLogin(ctx context.Context, idempotent bool, send func(*log
 func (s *Session) run(ctx context.Context) {
 	current, _, _ := s.state()
 	delays := backoff{firstRetry}
-	for current.life.awaitReplacement(ctx, nil) {
+	for current.life.awaitReplacement(ctx, nil) && sleep(ctx, delayBeforeLogin(&delays, current.life), nil) {
+		next := s.logInAgain(ctx, current, &delays)
+		if next == nil {
+			return
+		}
+
+		s.log.Debug("logged in again")
+		s.publish(next, nil)
+		close(current.replaced)
+		current.scope.close()
+		current = next
+	}
+}
+
+// delayBeforeLogin resets the backoff, unless the previous token was revoked at once. The next one
+// probably will be too, so that login counts as failed.
+func delayBeforeLogin(delays *backoff, previous *lifetime) time.Duration {
+	if previous.wasRevokedWithin(minAge) {
+		return delays.next(maxRejectedRetry)
+	}
+
+	*delays = backoff{firstRetry}
+	return 0
+}
+
+// logInAgain logs in until that yields a new token. It returns nil if ctx has ended.
+func (s *Session) logInAgain(ctx context.Context, current *login, delays *backoff) *login {
+	for {
 		next, err := s.logIn(ctx)
 		if err == nil && next.client.token.Expose() == current.client.token.Expose() && current.life.valid() {
 			next.scope.close()
 			err = errors.New("tenure: the token cannot be extended, and the auth method has no other")
 		}
 		if ctx.Err() != nil {
-			return
+			return nil
 		}
-		if err != nil {
-			s.log.Warn("failed to log in again", "error", err)
-			s.publish(current, err)
-			sleep(ctx, retryDelay(&delays, err, current.life.remaining()), nil)
-			continue
+		if err == nil {
+			return next
 		}
-		s.log.Debug("logged in again")
-		s.publish(next, nil)
-		close(current.replaced)
-		current.scope.close()
-		current, delays = next, backoff{firstRetry}
+
+		s.log.Warn("failed to log in again", "error", err)
+		s.publish(current, err)
+		if !sleep(ctx, retryDelay(delays, err, current.life.remaining()), nil) {
+			return nil
+		}
 	}
 }
 
@@ -219,7 +252,7 @@ func (s *Session) logIn(ctx context.Context) (*login, error) {
 		sleep(ctx, l.client.transport.attemptTimeout, tried)
 	}
 	// Another login would yield another unusable token, so this one counts as failed.
-	if l.life.isRevoked() && time.Since(requestedAt) < ttl {
+	if l.life.wasRevokedWithin(ttl) {
 		l.scope.close()
 		return nil, errors.New("tenure: the server rejects the token that it just issued; check that " +
 			"token_bound_cidrs includes this client's address, and that the client uses the token's namespace")

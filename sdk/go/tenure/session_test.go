@@ -41,7 +41,7 @@ func TestAWatchNeitherRepeatsNorSkipsEvents(t *testing.T) {
 		script{changes("stale", 0, false), sealed},
 		script{changes("a", 0, false), changes("b", 7, true), lost},
 		script{changes("c", 9, false)},
-		script{failure(codes.OutOfRange, "COMPACTED", "no")})
+		script{compacted})
 	watch := newClient(t, deadAddress+","+f.address).KV("").Watch(ctx, "", Prefix())
 	state := must(watch.Next())
 	expect(t, []any{state.IsState, len(state.Events), state.Events[0].Path, state.Events[1].Path}, "[true 2 a b]")
@@ -105,6 +105,37 @@ func TestARejectedLDAPPasswordIsSentOnce(t *testing.T) {
 	expect(t, len(f.received("AuthService/LoginUserpass")), 2)
 }
 
+func TestASessionRecoversWhenItsEntityIsEnabled(t *testing.T) {
+	t.Parallel()
+	f := newFake(t).on("KvService/GetSecret", script{invalidToken}, secretVersion(1))
+	session := newSession(t, f)
+
+	f.on("AuthService/LoginAppRole", script{failure(codes.InvalidArgument, "ENTITY_DISABLED", "no")})
+	expectError(t, errorOf(session.Client().KV("").Get(ctx, "a")), ErrWrongCredentials)
+
+	f.on("AuthService/LoginAppRole", loginAs("second", time.Hour))
+	eventually(t, "the session logs in", func() bool { return session.LastError() == nil })
+}
+
+func TestOnlyATokenThatLastedResetsTheLoginBackoff(t *testing.T) {
+	for name, test := range map[string]struct {
+		age, ttl time.Duration
+		want     bool
+	}{
+		"revoked at once": {0, time.Hour, true},
+		"revoked later":   {time.Minute, time.Hour, false},
+		"expired":         {minAge / 2, minAge / 4, false},
+	} {
+		life := newLifetime(time.Now().Add(-test.age), test.ttl, true)
+		life.invalidate()
+		delays := backoff{maxRejectedRetry}
+
+		delay := delayBeforeLogin(&delays, life)
+
+		expect(t, []any{name, delay > 0, delays.delay > firstRetry}, []any{name, test.want, test.want})
+	}
+}
+
 func TestUnusableTokensAreRejected(t *testing.T) {
 	limited := &tenurev1.Auth{ClientToken: "canary", NumUses: proto.Uint32(3)}
 	f := newFake(t).on("AuthService/LoginAppRole",
@@ -146,7 +177,7 @@ func TestARenewalDecidesOnTheReplacement(t *testing.T) {
 	}{
 		"capped":  {granted: 30 * time.Minute, valid: true},
 		"denied":  {err: fromStatus(denied, ""), valid: true},
-		"revoked": {err: fromStatus(failure(codes.NotFound, "LEASE_NOT_FOUND", "no"), "")},
+		"revoked": {err: fromStatus(leaseNotFound, "")},
 	} {
 		life, renewals, calls := newLifetime(time.Now().Add(-45*time.Minute), time.Hour, true), newScope(), 0
 		renewals.spawn(func(ctx context.Context) {
@@ -272,15 +303,31 @@ func TestACustomMethodThatCallsLoginDoesNotResendARejectedSecretID(t *testing.T)
 
 func TestARevocationThatTheWatchMissedIsFound(t *testing.T) {
 	t.Parallel()
-	for _, lookup := range []any{failure(codes.NotFound, "LEASE_NOT_FOUND", "no"), &tenurev1.LookupLeaseResponse{Lease: &tenurev1.LeaseInfo{LeaseId: "a"}}} {
+	for _, lookup := range []any{leaseNotFound, &tenurev1.LookupLeaseResponse{Lease: &tenurev1.LeaseInfo{LeaseId: "a"}}} {
 		f, events, opened := newFake(t), make(chan any, 1), &tenurev1.WatchResponse{Revision: 1}
 		f.on("LeaseService/Watch", script{opened, events}, script{opened, hang})
 		f.on("LeaseService/LookupLease", script{lookup})
 		f.on("CredentialService/IssueDatabaseCredential", leasedUser("a"), leasedUser("b"))
 		users := must(newSession(t, f).MaintainDatabaseCredential(ctx, "", "role"))
-		events <- failure(codes.OutOfRange, "COMPACTED", "no")
+		events <- compacted
 		eventually(t, "the user is replaced", func() bool { user, _ := users.Current(); return user.Username == "b" })
 	}
+}
+
+func TestASessionRenewsItsTokenAndLeasesAfterAGap(t *testing.T) {
+	t.Parallel()
+	events := make(chan any, 1)
+	f := newFake(t).on(leaseWatch, script{progress, events}, script{progress, hang})
+	f.on("CredentialService/IssueDatabaseCredential", leasedUser("a"), leasedUser("b"))
+	f.on(renewLease, renewedFor(time.Minute))
+	f.on("TokenService/RenewSelf", loginAs("first", time.Hour))
+	users := must(newSession(t, f).MaintainDatabaseCredential(ctx, "", "role"))
+	expect(t, len(f.received("TokenService/RenewSelf")), 0)
+
+	events <- compacted
+
+	eventually(t, "the token is renewed", func() bool { return len(f.received("TokenService/RenewSelf")) > 0 })
+	eventually(t, "the shorter TTL causes a replacement", func() bool { return must(users.Current()).Username == "b" })
 }
 
 func TestRevocationsAreWatchedAfterAServerFault(t *testing.T) {

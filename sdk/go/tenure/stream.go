@@ -118,8 +118,9 @@ func (s *resumingStream) reopen(request, response proto.Message) error {
 	ctx, cancel := context.WithTimeout(s.ctx, s.timeout)
 	defer cancel()
 
-	return s.client.authenticated(ctx, true, func(token Secret) error {
-		return s.client.transport.retry(ctx, retryPolicy{repeatable: true}, func(attempt context.Context, n *node, conn *connection) *Error {
+	policy := retryPolicy{repeatable: true, isStream: true}
+	return s.client.authenticated(ctx, resendAlways, func(token Secret) error {
+		return s.client.transport.retry(ctx, policy, func(attempt context.Context, n *node, conn *connection) *Error {
 			if err := n.probeUnlessResponsive(s.client.transport.outgoing(attempt, Secret{}), conn); err != nil {
 				return err
 			}

@@ -71,6 +71,21 @@ func TestASlowReaderIsNotSilence(t *testing.T) {
 	expect(t, sleep(watch.stream.stream.Context(), 2*shortSilence, nil), true)
 }
 
+func TestStreamsStarveNeitherCallsNorEachOther(t *testing.T) {
+	t.Parallel()
+	const proxyLimit = 100
+	f := newFake(t, grpc.MaxConcurrentStreams(proxyLimit)).on(leaseWatch, script{progress, hang})
+	f.on("KvService/GetSecret", secretVersion(1))
+	client := newClient(t, f.address)
+
+	for i := 0; i < proxyLimit; i++ {
+		must(client.WatchLeases(ctx, nil).Next())
+		must(tenurev1.NewLeaseServiceClient(client).Watch(ctx, &tenurev1.WatchRequest{}))
+	}
+
+	expect(t, errorOf(client.KV("").Get(ctx, "a")), nil)
+}
+
 func TestKeepAliveFailsOnlyWhileAResponseIsDue(t *testing.T) {
 	t.Parallel()
 	frozen := newFake(t).on(keepAlive, script{&tenurev1.KeepAliveResponse{}, hang})

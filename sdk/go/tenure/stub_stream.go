@@ -26,7 +26,7 @@ func (t *transport) openStubStream(
 	if err != nil {
 		return nil, err
 	}
-	return &stubStream{ClientStream: stream, caller: ctx, transport: t, node: n, oneNode: oneNodeMethod.MatchString(method)}, nil
+	return &stubStream{ClientStream: stream, caller: ctx, transport: t, node: n}, nil
 }
 
 // stubStream reports failures as unary calls do.
@@ -35,7 +35,6 @@ type stubStream struct {
 	caller    context.Context
 	transport *transport
 	node      *node
-	oneNode   bool
 }
 
 func (s *stubStream) RecvMsg(message any) error {
@@ -46,7 +45,7 @@ func (s *stubStream) RecvMsg(message any) error {
 
 	// The caller's next stream must not go to the same node.
 	err := s.node.convert(failure, true)
-	if errors.Is(err, ErrUnavailable) && !s.oneNode {
+	if errors.Is(err, ErrUnavailable) {
 		s.transport.failOver(s.node)
 	}
 	return err

@@ -130,20 +130,22 @@ func (c *Client) RenewAccessor(ctx context.Context, accessor string, increment t
 	return fromAuthResponse(c.tokens().RenewAccessor(ctx, request))
 }
 
-// RevokeToken revokes a token, with its descendants and leases. It succeeds even if the token does
-// not exist. A warning reports, for example, that no root token is left.
+// RevokeToken revokes a token, with its descendants and leases. It succeeds with a warning if the
+// token does not exist, unless an earlier attempt of this call may have revoked it. It also warns if no
+// root token is left.
 func (c *Client) RevokeToken(ctx context.Context, token Secret) (warnings []string, err error) {
 	response, err := c.tokens().RevokeToken(ctx, &tenurev1.RevokeTokenRequest{Token: token.Expose()})
 	return response.GetWarnings(), err
 }
 
-// RevokeSelf revokes the client's token, with its descendants and leases.
+// RevokeSelf revokes the client's token, with its descendants and leases. It fails with
+// [ErrInvalidToken] if the token was already invalid. A session never resends it with its next token.
 func (c *Client) RevokeSelf(ctx context.Context) error {
 	_, err := c.tokens().RevokeSelf(ctx, &tenurev1.RevokeSelfRequest{})
 	return err
 }
 
-// RevokeAccessor is like [Client.RevokeToken]. A warning reports that no token has the accessor.
+// RevokeAccessor is like [Client.RevokeToken].
 func (c *Client) RevokeAccessor(ctx context.Context, accessor string) (warnings []string, err error) {
 	response, err := c.tokens().RevokeAccessor(ctx, &tenurev1.RevokeAccessorRequest{Accessor: accessor})
 	return response.GetWarnings(), err

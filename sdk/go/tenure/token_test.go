@@ -3,6 +3,10 @@ package tenure
 import (
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"tenure.example/sdk/go/tenurev1"
 )
 
 func TestAnEmptyPolicyListIsRejected(t *testing.T) {
@@ -11,6 +15,17 @@ func TestAnEmptyPolicyListIsRejected(t *testing.T) {
 	_, err := client.CreateToken(ctx, TokenRequest{Policies: []string{}})
 
 	expectMessage(t, err, "Policies is empty")
+}
+
+func TestALookupReportsAnAncestorsExpiry(t *testing.T) {
+	limited := &tenurev1.TokenInfo{Accessor: "a", AncestorExpireTime: timestamppb.New(time.Unix(7, 0))}
+	f := newFake(t).on("TokenService/LookupSelf",
+		script{&tenurev1.LookupSelfResponse{Token: limited}},
+		script{&tenurev1.LookupSelfResponse{Token: &tenurev1.TokenInfo{Accessor: "a"}}})
+	client := newClient(t, f.address)
+
+	expect(t, must(client.LookupSelf(ctx)).AncestorExpireTime.Unix(), 7)
+	expect(t, must(client.LookupSelf(ctx)).AncestorExpireTime.IsZero(), true)
 }
 
 func testTokens(t *testing.T, root *Client) {

@@ -1,7 +1,7 @@
 package tenure
 
-// Deadlines and retries. A call that may have been applied is resent only if it is idempotent
-// or has a request ID.
+// Deadlines and retries. A call that may have been applied is resent only if it is idempotent, has
+// a request ID, or is RevokeSelf or RevokeLease.
 
 import (
 	"context"
@@ -61,7 +61,7 @@ func newTransport(s settings) (*transport, error) {
 func (t *transport) close() {
 	t.scope.close()
 	for _, n := range t.nodes {
-		if conn := n.detach(true); conn != nil {
+		for _, conn := range n.detach(true) {
 			_ = conn.Close()
 		}
 	}
@@ -70,12 +70,14 @@ func (t *transport) close() {
 // reconnect makes later calls use new connections, which present the current client certificate.
 func (t *transport) reconnect() {
 	for _, n := range t.nodes {
-		conn := n.detach(false)
-		if conn != nil && !t.scope.spawn(func(ctx context.Context) {
-			sleep(ctx, drainTime, nil)
-			_ = conn.Close()
-		}) {
-			_ = conn.Close()
+		for _, conn := range n.detach(false) {
+			conn := conn
+			if !t.scope.spawn(func(ctx context.Context) {
+				sleep(ctx, drainTime, nil)
+				_ = conn.Close()
+			}) {
+				_ = conn.Close()
+			}
 		}
 	}
 }
@@ -93,9 +95,10 @@ func (t *transport) invoke(ctx context.Context, token Secret, c *call) error {
 	if c.wrapTTL != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, wrapTTLKey, c.wrapTTL)
 	}
-	return t.retry(ctx, policyFor(c), func(attempt context.Context, n *node, conn *connection) *Error {
-		if !c.repeatable {
-			// There is only one chance, so check the node first, and then allow all the time.
+
+	err := t.retry(ctx, policyFor(c), func(attempt context.Context, n *node, conn *connection) *Error {
+		if c.waitsInFull() {
+			// A frozen node would take all the time, so check the node first.
 			if err := n.probe(attempt, conn); err != nil {
 				return err
 			}
@@ -105,29 +108,51 @@ func (t *transport) invoke(ctx context.Context, token Secret, c *call) error {
 		if err := t.checkNamespaceSupport(attempt, n, conn, c.namespace); err != nil {
 			return err
 		}
-		if !c.repeatable {
+		if c.waitsInFull() {
 			attempt = ctx
 		}
 
-		var server peer.Peer
-		var header, trailer metadata.MD
-		options := append([]grpc.CallOption{grpc.Peer(&server), grpc.Header(&header), grpc.Trailer(&trailer)}, c.options...)
-		if !c.idempotent {
-			// grpc-go resends a buffered request after REFUSED_STREAM. HAProxy also sends that code
-			// if the node failed after it had received the request.
-			options = append(options, grpc.MaxRetryRPCBufferSize(0))
-		}
-
-		failure := conn.Invoke(withNamespaceKey(attempt, c.namespace), c.method, c.request, c.reply, options...)
-		err := n.convert(failure, server.Addr != nil && !isExcludedByGoAway(failure))
-		if err == nil {
-			err = c.checkResult(header, n.address)
-		}
-		if ids := trailer.Get("x-request-id"); err != nil && len(ids) > 0 {
-			err.RequestID = ids[0]
-		}
-		return err
+		return c.send(attempt, n, conn)
 	})
+
+	// A rejected retry does not undo an earlier attempt, even one with a session's previous token.
+	var e *Error
+	if errors.As(err, &e) {
+		e.MaybeApplied = c.maybeApplied
+	}
+	return err
+}
+
+// send makes one attempt of the call.
+func (c *call) send(ctx context.Context, n *node, conn *connection) *Error {
+	// The server then does not warn that a revocation matched nothing.
+	if c.maybeApplied {
+		ctx = metadata.AppendToOutgoingContext(ctx, retryKey, "true")
+	}
+
+	var server peer.Peer
+	var header, trailer metadata.MD
+	options := append([]grpc.CallOption{grpc.Peer(&server), grpc.Header(&header), grpc.Trailer(&trailer)}, c.options...)
+	if !c.idempotent || c.isRevocation() {
+		// grpc-go resends a buffered request unchanged after REFUSED_STREAM. HAProxy also sends that
+		// code if the node failed after it had received the request.
+		options = append(options, grpc.MaxRetryRPCBufferSize(0))
+	}
+
+	failure := conn.Invoke(withNamespaceKey(ctx, c.namespace), c.method, c.request, c.reply, options...)
+	err := n.convert(failure, server.Addr != nil && !isExcludedByGoAway(failure))
+	if err == nil {
+		err = c.checkResult(header, n.address)
+	}
+	if err == nil {
+		return nil
+	}
+
+	c.maybeApplied = c.maybeApplied || err.MaybeApplied
+	if ids := trailer.Get("x-request-id"); len(ids) > 0 {
+		err.RequestID = ids[0]
+	}
+	return err
 }
 
 // retry calls send for one node after another, until it succeeds, fails permanently or ctx ends.
@@ -136,25 +161,19 @@ func (t *transport) retry(ctx context.Context, policy retryPolicy, send func(con
 		route     = t.routeFor(policy)
 		limit     = t.attemptTimeout
 		delays    = backoff{firstBackoff}
-		applied   bool
 		responded bool
 		// The last error that names a cause, and a misconfigured address in this round.
 		last, misconfigured *Error
 	)
-	fail := func(err *Error) error {
-		// A rejected retry does not undo an earlier attempt.
-		err.MaybeApplied = applied
-		return err
-	}
+
 	for count := 1; ; count++ {
 		index := (route.first + count - 1) % len(route.nodes)
 		n := route.nodes[index]
-		conn, err := n.connection()
+		conn, err := n.beginAttempt(policy.isStream)
 		if err != nil {
-			return fail(err)
+			return err
 		}
 		attempt, cancel := context.WithTimeout(ctx, limit)
-		conn.calls.attempts.Add(1)
 		err = send(attempt, n, conn)
 		conn.calls.attempts.Add(-1)
 		cancel()
@@ -172,20 +191,20 @@ func (t *transport) retry(ctx context.Context, policy retryPolicy, send func(con
 			<-ctx.Done()
 		}
 
-		applied, responded = applied || err.MaybeApplied, responded || err.Reason != ""
+		responded = responded || err.Reason != ""
 		switch {
 		case err.Reason == "" && t.scope.closed():
-			return fail(clientClosed())
+			return clientClosed()
 		case err.Reason == "" && ctx.Err() != nil:
 			// Leave a node that used up the whole deadline, or calls with short deadlines never would.
 			if count == 1 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				route.failed(n)
 			}
-			return fail(explain(ctx, last))
+			return explain(ctx, last)
 		case err.misconfiguration != nil:
 			misconfigured = err
 		case !err.mayRetry(), policy.stopIfSealed && err.Reason == "SEALED":
-			return fail(err)
+			return err
 		case err.Code == codes.DeadlineExceeded:
 			// The call may be slow on every node.
 			limit = clamp(limit+limit/2, 0, maxCallTime)
@@ -194,18 +213,18 @@ func (t *transport) retry(ctx context.Context, policy retryPolicy, send func(con
 		}
 		route.failed(n)
 		if err.MaybeApplied && !policy.repeatable {
-			return fail(err)
+			return err
 		}
 		// Try the next address immediately, and back off only after a full round.
 		if count%len(route.nodes) != 0 {
 			continue
 		}
 		if misconfigured != nil && !responded {
-			return fail(misconfigured)
+			return misconfigured
 		}
 		misconfigured, responded = nil, false
 		if !sleep(ctx, delays.next(maxBackoff), t.scope.ctx.Done()) {
-			return fail(explain(ctx, last))
+			return explain(ctx, last)
 		}
 	}
 }
