@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prepares a dev cluster for the Node example, and prints its AppRole credentials as shell commands.
+# Prepares a dev cluster for the Node examples, and prints their AppRole credentials as shell commands.
 set -euo pipefail
 {
   tenure secrets enable transit
@@ -8,6 +8,7 @@ set -euo pipefail
 path "secret/data/example/*" { capabilities = ["create", "update", "read"] }
 path "transit/encrypt/example" { capabilities = ["update"] }
 path "transit/decrypt/example" { capabilities = ["update"] }
+path "sys/leases/grant/workers/*" { capabilities = ["update"] }
 POLICY
   tenure auth enable approle
   tenure write auth/approle/role/example token_policies=example token_ttl=1h
