@@ -24,8 +24,10 @@ T = TypeVar("T")
 
 # A status code, a reason, and whether the call was applied.
 Failure = tuple[StatusCode, str, str]
+# A failure, and one more key of its metadata.
+FlaggedFailure = tuple[StatusCode, str, str, str]
 # A dictionary is sent as the response's metadata.
-Step = Message | Failure | threading.Event | dict[str, bytes]
+Step = Message | Failure | FlaggedFailure | threading.Event | dict[str, bytes]
 
 LOST: Failure = (StatusCode.UNAVAILABLE, "ACTIVE_NODE_LOST", "maybe")
 SEALED: Failure = (StatusCode.UNAVAILABLE, "SEALED", "no")
@@ -51,9 +53,11 @@ class ScriptedServer:
         self.requests: dict[str, list[bytes]] = {name: [] for name in scripts}
         self.tokens: dict[str, list[str]] = {name: [] for name in scripts}
         self.namespaces: dict[str, list[str]] = {name: [] for name in scripts}
+        self.retries: dict[str, list[bool]] = {name: [] for name in scripts}
+        self.peers: dict[str, set[str]] = {name: set() for name in scripts}
         self.calls: list[grpc.ServicerContext] = []
         handlers: list[Any] = [self]
-        server = grpc.server(ThreadPoolExecutor(16), handlers)
+        self.server = server = grpc.server(ThreadPoolExecutor(64), handlers)
         listen = f"127.0.0.1:{port}"
         port = server.add_secure_port(listen, tls) if tls else server.add_insecure_port(listen)
         self.address = f"{'https' if tls else 'http'}://127.0.0.1:{port}"
@@ -72,6 +76,8 @@ class ScriptedServer:
             self.namespaces[name].append(str(metadata.get("x-vault-namespace", "")))
             authorization = metadata.get("authorization", "")
             self.tokens[name].append(str(authorization).removeprefix("Bearer "))
+            self.retries[name].append(metadata.get("x-tenure-retry") == "true")
+            self.peers[name].add(context.peer())
             self.calls.append(context)
             self.requests[name].append(request)
             for step in script:
@@ -89,11 +95,10 @@ class ScriptedServer:
         return grpc.unary_stream_rpc_method_handler(play)
 
 
-def fail(context: Any, code: StatusCode, reason: str, applied: str) -> None:
+def fail(context: Any, code: StatusCode, reason: str, applied: str, *flags: str) -> None:
     status = status_pb2.Status()
-    info = error_details_pb2.ErrorInfo(
-        reason=reason, domain="tenure", metadata={"applied": applied}
-    )
+    metadata = {"applied": applied, **dict.fromkeys(flags, "true")}
+    info = error_details_pb2.ErrorInfo(reason=reason, domain="tenure", metadata=metadata)
     status.details.add().Pack(info)
     context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
     context.abort(code, "scripted")

@@ -21,6 +21,7 @@ logging.getLogger("tenure").setLevel(logging.ERROR)
 mock.patch("tenure._transport.ATTEMPT_TIMEOUT_S", TIMEOUT_S).start()
 mock.patch("tenure._login.ATTEMPT_TIMEOUT_S", TIMEOUT_S).start()
 mock.patch("tenure._stream.ATTEMPT_TIMEOUT_S", TIMEOUT_S).start()
+mock.patch("tenure._renewal_batches._TIMEOUT_S", TIMEOUT_S).start()
 mock.patch("tenure._stream.SILENCE_MAX_S", 10 * TIMEOUT_S).start()
 mock.patch.dict(
     "tenure._node._CHANNEL_OPTIONS",

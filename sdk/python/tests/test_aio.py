@@ -56,6 +56,7 @@ class HangingLogin:
 class AioTest(ScriptedTest, IsolatedAsyncioTestCase):
     def setUp(self) -> None:
         self.enter(mock.patch("tenure._lifetime._MIN_AGE_S", 0))
+        self.enter(mock.patch("tenure._login._EARLY_LOSS_S", 0))
         self.enter(mock.patch("tenure._worker.REJECTED_RETRY_MAX_S", 0.01))
         # The test's loop is in debug mode, which logs slow steps.
         self.enter(mock.patch("asyncio.base_events.logger.warning"))
@@ -67,7 +68,9 @@ class AioTest(ScriptedTest, IsolatedAsyncioTestCase):
 
     def test_both_apis_have_the_same_methods_and_parameters(self) -> None:
         def methods(kind: type) -> dict[str, object]:
-            public = [item for item in inspect.getmembers(kind) if not item[0].startswith("_")]
+            # Threads and tasks are cancelled in different ways.
+            members = [m for m in inspect.getmembers(kind) if m[0] not in ("guard", "run")]
+            public = [item for item in members if not item[0].startswith("_")]
             return {n: callable(m) and list(inspect.signature(m).parameters) for n, m in public}
 
         for name in set(aio.__all__) - {"AsyncAuthMethod"}:

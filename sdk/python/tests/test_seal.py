@@ -6,14 +6,14 @@ from grpc import StatusCode
 from scripted import INVALID, LOGIN, SEALED, USER, ScriptedServer, ScriptedTest, Step, secret
 
 import tenure
-from tenure.v1 import audit_pb2, cluster_pb2, seal_pb2
+from tenure.v1 import audit_pb2, cluster_pb2, seal_pb2, secrets_pb2
 
 STATUS = seal_pb2.GetSealStatusResponse(status=seal_pb2.SealStatus(sealed=True))
 NOT_READY = (StatusCode.UNAVAILABLE, "NO_ACTIVE_NODE", "no")
 NODE_METHODS = {
-    seal_pb2: ("GetSealStatus", "Init", "Unseal", "Seal"),
+    seal_pb2: ("Init", "Unseal", "Seal"),
     cluster_pb2: ("Join", "GetMetrics"),
-    audit_pb2: ("ListAuditDevices", "EnableAuditDevice", "DisableAuditDevice", "HashAuditInput"),
+    audit_pb2: ("ListAuditDevices", "EnableAuditDevice", "DisableAuditDevice"),
 }
 
 
@@ -32,12 +32,30 @@ class SealTest(ScriptedTest):
                     client.call(request, getattr(module, f"{name}Response"))
 
     def test_a_generic_call_on_one_node_never_fails_over(self) -> None:
-        for path in ("sys/seal", "/sys/unseal/", "sys/audit/file", "sys/audit-hash/file"):
+        for path in ("sys/seal", "/sys/unseal/", "sys/audit/file", "sys/init"):
             first = ScriptedServer(self, Write=[[NOT_READY], [INVALID]])
             client = self.client(first.address, ScriptedServer(self).address)
 
             with self.subTest(path):
                 self.assertRaises(tenure.InvalidTokenError, client.write, path, {})
+
+    def test_calls_that_change_nothing_fail_over(self) -> None:
+        server = ScriptedServer(
+            self,
+            Read=[[secrets_pb2.ReadResponse()]],
+            Write=[[secrets_pb2.WriteResponse()]],
+            GetSealStatus=[[STATUS]],
+            HashAuditInput=[[audit_pb2.HashAuditInputResponse()]],
+        )
+
+        def client() -> tenure.Client:
+            return self.client(self.dead_address(), server.address)
+
+        for path in ("sys/health", "sys/seal-status", "/sys/init/"):
+            client().read(path)
+        client().write("sys/audit-hash/file", {"input": "a"})
+        client().call(seal_pb2.GetSealStatusRequest(), seal_pb2.GetSealStatusResponse)
+        client().call(audit_pb2.HashAuditInputRequest(), audit_pb2.HashAuditInputResponse)
 
     def test_seal_is_not_repeated_on_a_sealed_node(self) -> None:
         server = ScriptedServer(self, Seal=[[SEALED], [INVALID]], Write=[[SEALED], [INVALID]])

@@ -104,6 +104,15 @@ class ServerTest(unittest.TestCase):
         for info in (first, second):
             self.assertRaises(tenure.NotFoundError, self.root.lookup_token, info.token)
 
+    def test_a_lookup_shows_when_an_ancestor_expires_first(self) -> None:
+        policy = 'path "auth/token/create" { capabilities = ["update"] }'
+        self.root.write("sys/policies/acl/parent", {"policy": policy})
+        parent = self.root.create_token(policies=["parent"], ttl=600)
+        child = self.root.with_token(parent.token).create_token(ttl=3600)
+
+        self.assertIsNotNone(self.root.lookup_token(child.token).ancestor_expire_time)
+        self.assertIsNone(self.root.lookup_token(parent.token).ancestor_expire_time)
+
     def test_a_token_with_no_policies_does_not_inherit_all(self) -> None:
         self.assertRaises(tenure.ConfigError, self.root.create_token, policies=[])
 
@@ -114,6 +123,13 @@ class ServerTest(unittest.TestCase):
 
         self.assertEqual(info.payload, b"canary")
         self.assertNotIn("canary", repr(info))
+
+    def test_a_hidden_payload_is_not_an_empty_one(self) -> None:
+        owner = self.root.with_token(self.root.create_token(ttl=600).token)
+        lease = owner.grant_lease("jobs", ttl=600)
+
+        self.assertEqual(owner.lookup_lease(lease.id).payload, b"")
+        self.assertIsNone(self.root.lookup_lease(lease.id).payload)
 
     def test_the_recipes_page_prints_the_tested_files(self) -> None:
         files = {file.read_text() for file in (PROJECT / "examples/recipes").rglob("*.py")} - {""}

@@ -55,6 +55,7 @@ class SessionTest(ScriptedTest):
     def setUp(self) -> None:
         self.directory = Path(self.enter(tempfile.TemporaryDirectory()))
         self.enter(mock.patch("tenure._lifetime._MIN_AGE_S", 0))
+        self.enter(mock.patch("tenure._login._EARLY_LOSS_S", 0))
         self.enter(mock.patch("tenure._worker.REJECTED_RETRY_MAX_S", 0.01))
 
     def test_a_call_is_sent_once_more_with_the_next_token(self) -> None:
@@ -130,6 +131,38 @@ class SessionTest(ScriptedTest):
         eventually(lambda: session.client.kv.get("x"))
         sent = map(auth_pb2.LoginAppRoleRequest.FromString, server.requests["LoginAppRole"])
         self.assertEqual([request.secret_id for request in sent], ["spent", "spent", "fresh"])
+
+    def test_a_login_is_repeated_until_its_entity_is_enabled(self) -> None:
+        accepted = auth_pb2.LoginAppRoleResponse(auth=token_pb2.Auth(client_token="a"))
+        disabled = (StatusCode.INVALID_ARGUMENT, "ENTITY_DISABLED", "no")
+        server = ScriptedServer(
+            self, LoginAppRole=[[accepted], [disabled]], GetSecret=[[INVALID], [secret(1)]]
+        )
+        session = self.client(server.address).session(tenure.AppRole("role", "canary"))
+
+        self.assertRaises(tenure.InvalidArgumentError, session.client.kv.get, "x")
+        eventually(lambda: len(server.requests["LoginAppRole"]) > 6)
+
+        server.scripts["LoginAppRole"] = [[accepted]]
+        eventually(lambda: session.client.kv.get("x"))
+
+    def test_only_a_token_that_lasts_resets_the_login_backoff(self) -> None:
+        server = ScriptedServer(self, LoginUserpass=[[login(token)] for token in "abcdefg"])
+        worker = self.client(server.address).session(USER)._worker
+        # Each delay is then the backoff's maximum.
+        self.enter(mock.patch("tenure._transport.random.uniform", max))
+        delays = []
+
+        for early_loss_s in (TIMEOUT_S, TIMEOUT_S, TIMEOUT_S, 0, TIMEOUT_S):
+            retry, now = worker._retry, time.monotonic()
+            clock = mock.Mock(monotonic=mock.Mock(return_value=now))
+            with mock.patch.multiple("tenure._login", _EARLY_LOSS_S=early_loss_s, time=clock):
+                worker.check_error(worker.login, tenure.InvalidTokenError("revoked"))
+
+            delays.append(round(retry.at - now, 2))
+            eventually(lambda: worker.login.lifetime.is_valid())
+
+        self.assertEqual(delays, [0.25, 0.5, 1, 0, 0.25])
 
     def test_a_rejected_ldap_password_is_sent_once(self) -> None:
         server = ScriptedServer(self, LoginUserpass=[[login("a")], [WRONG]], GetSecret=[[INVALID]])

@@ -44,10 +44,10 @@ from ._errors import (
 from ._handle import Handle
 from ._identity_token import identity_token_credentials
 from ._kv import Kv, KvMetadata, KvSecret, KvVersion
-from ._lease_renewer import LeaseLoss
+from ._lease_loss import LeaseLoss, LeaseLostError
 from ._lease_watch import LeaseChanges, LeaseEvent, LeaseEventKind, LeaseWatch
 from ._leases import LeaseInfo, LeaseList
-from ._maintained_lease import LeaseLostError, MaintainedLease
+from ._maintained_lease import MaintainedLease
 from ._mfa import MfaMethod, MfaRequirement
 from ._pki import Certificate, Pki, SignedCertificate
 from ._responses import ListResponse, RawBody, Response, WrapInfo

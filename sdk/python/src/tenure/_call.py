@@ -16,28 +16,26 @@ from ._runtime import Reply
 
 HEALTH_CHECK = "/grpc.health.v1.Health/Check"
 _SEAL = "/tenure.v1.SealService/Seal"
-# The methods that need no namespace or token, and must work on a sealed node.
-_SEALED_METHODS = (
-    HEALTH_CHECK,
-    "/tenure.v1.SealService/GetSealStatus",
+_SETUP_METHODS = (
     "/tenure.v1.SealService/Init",
     "/tenure.v1.SealService/Unseal",
     "/tenure.v1.ClusterService/Join",
 )
+# The methods that need no namespace or token, and must work on a sealed node.
+_SEALED_METHODS = (*_SETUP_METHODS, HEALTH_CHECK, "/tenure.v1.SealService/GetSealStatus")
 # The methods that act on the node that receives them. They go only to the first address.
 _NODE_METHODS = (
-    *_SEALED_METHODS,
+    *_SETUP_METHODS,
     _SEAL,
     "/tenure.v1.ClusterService/GetMetrics",
     "/tenure.v1.AuditService/ListAuditDevices",
     "/tenure.v1.AuditService/EnableAuditDevice",
     "/tenure.v1.AuditService/DisableAuditDevice",
-    "/tenure.v1.AuditService/HashAuditInput",
 )
 # The paths of those methods in generic calls.
-_NODE_PATHS = re.compile(
-    r"sys/(health|init|seal|seal-status|unseal|metrics|storage/raft/join|audit(-hash)?(/.*)?)"
-)
+_NODE_PATHS = re.compile(r"sys/(init|seal|unseal|metrics|storage/raft/join|audit(/.*)?)")
+_REVOKE_SELF = "/tenure.v1.TokenService/RevokeSelf"
+_REVOKE_LEASE = "/tenure.v1.LeaseService/RevokeLease"
 # Generic calls accept no request ID under these paths.
 _SYSTEM = ("sys/", "auth/")
 # The methods whose response always has content.
@@ -53,7 +51,11 @@ class Call:
 
     Attributes:
         is_idempotent: Whether resending is harmless with any token.
-        is_repeatable: Whether resending is harmless with the same token.
+        is_repeatable: Whether resending is harmless with the same token, even if the first attempt
+            is still running. Each attempt then gets only a short time.
+        is_revocation: Whether the result depends on whether an earlier attempt was applied.
+        needs_same_token: Whether a session must not send the call again with its next token.
+        maybe_applied: Whether an attempt so far, with any token, had an unknown outcome.
         is_seal: Whether the call seals a node. A retry after `SEALED` could undo an unseal, or
             behind a load balancer, seal a second node.
     """
@@ -62,30 +64,53 @@ class Call:
         self, request: Message, response_type: type[Message], timeout: float, namespace: str
     ) -> None:
         method = find_method(request)
-        if method.server_streaming or method.client_streaming:
-            raise ConfigError(f"{method.name} is a streaming method")
         if method.output_type.full_name != response_type.DESCRIPTOR.full_name:
             raise ConfigError(f"{method.name} returns {method.output_type.name}")
         service = method.containing_service
         is_generic = service.name == "SecretsService"
         generic_path = getattr(request, "path", "").lstrip("/") if is_generic else ""
         is_system = generic_path.startswith(_SYSTEM)
-        self.is_idempotent = bool(method.GetOptions().idempotency_level) or (
-            is_system and method.name == "Read"
+        self.is_idempotent = (
+            bool(method.GetOptions().idempotency_level)
+            or (is_system and method.name == "Read")
+            or method.name == "KeepAlive"
         )
         self._without_request_id: Message | None = None
         if getattr(request, "request_id", None) == "" and not (self.is_idempotent or is_system):
             self._without_request_id = request
             request = _with_request_id(request)
-        self.is_repeatable = self.is_idempotent or bool(getattr(request, "request_id", None))
         self.path, self.message = f"/{service.full_name}/{method.name}", request.SerializeToString()
+        has_request_id = bool(getattr(request, "request_id", None))
+        self.is_repeatable = self.is_idempotent or has_request_id or self.path == _REVOKE_SELF
+        self.maybe_applied = False
 
         endpoint = generic_path.rstrip("/")
-        self.is_for_one_node = self.path in _NODE_METHODS or bool(_NODE_PATHS.fullmatch(endpoint))
+        self.is_revocation = method.name.startswith("Revoke")
+        self.needs_same_token = self.path == _REVOKE_SELF or endpoint == "auth/token/revoke-self"
+
+        reads_init = (method.name, endpoint) == ("Read", "sys/init")
+        has_node_path = bool(_NODE_PATHS.fullmatch(endpoint)) and not reads_init
+        self.is_for_one_node = self.path in _NODE_METHODS or has_node_path
         self.is_seal = self.path == _SEAL or endpoint == "sys/seal"
         self.works_while_sealed = self.path in _SEALED_METHODS
         self.namespace = "" if self.works_while_sealed else namespace
         self.timeout, self.deadline = timeout, time.monotonic() + timeout
+
+    def can_resend(self) -> bool:
+        """Returns whether another attempt with the same token is harmless."""
+        # RevokeLease is not repeatable: it waits for an external system, which may be slow.
+        return self.is_repeatable or self.path == _REVOKE_LEASE or not self.maybe_applied
+
+    def is_confirmed_by(self, error: TenureError) -> bool:
+        """Returns whether a retry's error shows that the revocation has taken effect."""
+        if not self.maybe_applied:
+            return False
+        if self.path == _REVOKE_SELF:
+            return error.reason == "INVALID_TOKEN"
+
+        # With `among_own`, another token may still hold the lease.
+        is_gone = error.reason == "LEASE_NOT_FOUND" and "among_own" not in error.metadata
+        return self.path == _REVOKE_LEASE and is_gone
 
     def remove_rejected_request_id(self, error: TenureError) -> bool:
         """Removes the generated request ID if the path accepts none. Returns whether it did.

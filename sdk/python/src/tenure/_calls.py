@@ -7,9 +7,11 @@ from typing import Any
 
 from google.protobuf.message import Message
 
+from ._call import find_method
 from ._caller import Caller
 from ._convert import from_json, to_duration, to_json
 from ._credentials import AwsCredential, DatabaseCredential, Lease
+from ._errors import ConfigError
 from ._leases import LeaseCalls
 from ._responses import ListResponse, Response, to_response
 from ._seal import SealCalls
@@ -32,6 +34,10 @@ class Calls(TokenCalls, LeaseCalls, SealCalls):
         SDK's own types, messages print their secrets. A call that acts on one node goes only to
         the first address.
         """
+        method = find_method(request)
+        if method.server_streaming or method.client_streaming:
+            raise ConfigError(f"{method.name} is a streaming method")
+
         return await self._caller.call(request, response_type)
 
     async def issue_database_credential(

@@ -104,7 +104,10 @@ class BaseClient:
         )
 
     def with_token(self: C, token: str | Secret | None) -> C:
-        """Returns a copy that shares the connections, and sends another token or none."""
+        """Returns a copy that shares the connections, and sends another token or none.
+
+        Closing the copy also closes the original, with its sessions and maintained leases.
+        """
         return self._with(token=_check_token(token), session=None)
 
     def with_namespace(self: C, namespace: str) -> C:
@@ -198,6 +201,11 @@ class Client(BaseClient):
         Each renewal requests `increment` seconds, by default the lease's last TTL. Raises if the
         first renewal fails, but a lease that cannot be extended is held until it expires.
         A session's client keeps using the token that it has now.
+
+        The leases of a client and its copies share one thread for renewals, and one watch for each
+        namespace and 1,000 tokens. The next renewal finds a revocation that the watch does not
+        report: that of a lease in another namespace, or, if the watch has several tokens, of a
+        lease that is renewed through `sudo`. A use-limited token also spends uses on the watch.
         """
         lease_id = lease if isinstance(lease, str) else lease.id
         return MaintainedLease(LeaseRenewer(self._caller, lease_id, increment))

@@ -68,7 +68,12 @@ class LeaseCalls:
         return _to_lease(await self._caller.call(request, lease_pb2.RenewLeaseResponse))
 
     async def revoke_lease(self, lease_id: str) -> None:
-        """Revokes a lease, and waits until its credential is revoked too."""
+        """Revokes a lease, and waits until its credential is revoked too.
+
+        If an attempt may have been applied and the retry finds no lease, the call succeeds. But a
+        caller without `sudo` cannot tell that from another token's lease, and gets `NotFoundError`
+        with `maybe_applied`.
+        """
         request = lease_pb2.RevokeLeaseRequest(lease_id=lease_id)
         await self._caller.call(request, lease_pb2.RevokeLeaseResponse)
 

@@ -10,10 +10,11 @@ import logging
 import math
 import random
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
 from ._errors import InvalidTokenError, TenureError
+from ._runtime import run
 from ._transport import Backoff
 
 log = logging.getLogger("tenure")
@@ -70,6 +71,14 @@ class Lifetime:
 
     def renew_if_due(self, renew: Callable[[float], float]) -> None:
         """Calls `renew`, which takes a time limit and returns the new TTL."""
+
+        async def call(timeout: float) -> float:
+            return renew(timeout)
+
+        run(self.await_renewal_if_due(call))
+
+    async def await_renewal_if_due(self, renew: Callable[[float], Awaitable[float]]) -> None:
+        """Like `renew_if_due`, for a coroutine function."""
         now = time.monotonic()
         if now < self.renew_at:
             return
@@ -78,7 +87,7 @@ class Lifetime:
             return
         remaining = self._expires_at - now
         try:
-            ttl = renew(min(max(remaining / 3, 1), 10))
+            ttl = await renew(min(max(remaining / 3, 1), 10))
         except TenureError as error:
             if isinstance(error, InvalidTokenError) or error.reason == "LEASE_NOT_FOUND":
                 self.invalidate()
@@ -88,9 +97,12 @@ class Lifetime:
             self._is_final |= not error.is_transient
             self.renew_at = time.monotonic() + self._backoff.next(min(max(remaining / 8, 0.25), 30))
         else:
-            # A shorter TTL than before means that the max TTL capped it.
-            self._is_final |= ttl < self._ttl
-            self._extend(now, ttl)
+            self.record_renewal(now, ttl)
+
+    def record_renewal(self, sent_at: float, ttl: float) -> None:
+        # A shorter TTL than before means that the max TTL capped it.
+        self._is_final |= ttl < self._ttl
+        self._extend(sent_at, ttl)
 
     def _extend(self, sent_at: float, ttl: float) -> None:
         self._ttl, self._expires_at, self._backoff = ttl, sent_at + ttl, Backoff(0.1)

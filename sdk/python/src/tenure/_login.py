@@ -28,14 +28,17 @@ from ._lifetime import Lifetime
 from ._lockout import LockoutGuard
 from ._revocations import RevocationWatcher, is_final
 from ._runtime import BLOCKING, Runtime, Signal, T, run
-from ._transport import ATTEMPT_TIMEOUT_S
-from ._worker import Retry, Worker
+from ._transport import ATTEMPT_TIMEOUT_S, Backoff
+from ._worker import RETRY_FIRST_S, RETRY_MAX_S, Retry, Worker
 from .v1 import lease_pb2
 
 if TYPE_CHECKING:
     from ._client import Client
 
 log = logging.getLogger("tenure")
+
+# A token that becomes invalid this soon after its login does not reset the session's backoff.
+_EARLY_LOSS_S = 1.0
 
 
 class _NoNewTokenError(ConfigError):
@@ -52,6 +55,8 @@ class Login:
     def __init__(self, client: Client, method: AuthMethod) -> None:
         requested_at = time.monotonic()
         self.info = client.login(method)
+        self.received_at = time.monotonic()
+        self.was_lost_early = False
         if self.info.num_uses is not None:
             raise ConfigError(
                 "a session cannot use a token with a use limit, because its background calls "
@@ -76,6 +81,7 @@ class LoginWorker(Worker):
         self._client = client._with(guard=LockoutGuard())
         self._method = method
         self._retry = Retry()
+        self._early_losses = Backoff(RETRY_FIRST_S)
         self.transport = client._caller.transport
         self.timeout = client._caller.timeout
         self.can_log_in = not isinstance(method, Token)
@@ -123,6 +129,8 @@ class LoginWorker(Worker):
         self._revocations.stop()
         # If the session was stopped meanwhile, its thread stops this worker as it exits.
         self._revocations = revocations
+        if not self.login.was_lost_early:
+            self._early_losses = Backoff(RETRY_FIRST_S)
         self.login, self.error, self._retry = login, None, Retry()
         self.changed.notify()
 
@@ -155,9 +163,11 @@ class LoginWorker(Worker):
         timeout: float,
         namespace: str,
         is_idempotent: bool = False,
+        needs_same_token: bool = False,
     ) -> T:
         """Calls `send` with a valid token, and once more with the next if the server rejects it."""
-        deadline, may_resend = time.monotonic() + timeout, self.can_log_in
+        deadline = time.monotonic() + timeout
+        may_resend = self.can_log_in and not needs_same_token
         while True:
             remaining = deadline - time.monotonic()
             login = await runtime.wait_for(self.usable_login, remaining, self.changed)
@@ -216,11 +226,15 @@ class LoginWorker(Worker):
     def check_error(self, login: Login, error: TenureError) -> None:
         """Starts the next login if `error`, from a call with `login`, shows that it is invalid."""
         if isinstance(error, InvalidTokenError) and login.lifetime.is_valid():
-            login.lifetime.invalidate()
             # During the first login, `self.login` is not set yet.
             if login is getattr(self, "login", None):
-                # Calls are waiting now, so skip the backoff of earlier attempts.
-                self._retry.at = 0
+                now = time.monotonic()
+                login.was_lost_early = now - login.received_at < _EARLY_LOSS_S
+                # Calls are waiting now, so skip the backoff of failed logins.
+                delay = self._early_losses.next(RETRY_MAX_S) if login.was_lost_early else 0
+                self._retry.at = now + delay
+
+            login.lifetime.invalidate()
             self.wake()
             self.wake_dependents()
 

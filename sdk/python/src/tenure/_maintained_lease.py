@@ -11,12 +11,9 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 
 from ._errors import TenureError
-from ._lease_renewer import LeaseLoss, LeaseRenewer
+from ._lease_loss import LeaseLoss, LeaseLostError
+from ._lease_renewer import LeaseRenewer
 from ._runtime import ASYNCIO, BLOCKING, P, Runtime, T, run, subscribed
-
-
-class LeaseLostError(TenureError):
-    """A job was cancelled or not started, because its lease was lost. See the lease's `lost`."""
 
 
 class BaseMaintainedLease:

@@ -1,7 +1,8 @@
-"""One server address and its channel."""
+"""One server address and its channels."""
 
 from __future__ import annotations
 
+import enum
 import math
 import random
 import time
@@ -38,6 +39,13 @@ _CHANNEL_OPTIONS: dict[str, str | int] = {
 }
 
 
+class Traffic(enum.Enum):
+    """What a connection carries. Streams stay open, so they could use up the room for calls."""
+
+    CALLS = enum.auto()
+    STREAMS = enum.auto()
+
+
 class Connection:
     """A channel, and the calls that use it."""
 
@@ -46,7 +54,7 @@ class Connection:
         # The calls in progress, including streams that are being opened.
         self.users = 0
         self.streams: WeakSet[grpc.RpcContext] = WeakSet()
-        # Whether the last attempt on this channel succeeded.
+        # Whether the last attempt of a unary call on this channel succeeded.
         self.is_responsive = False
         # The monotonic time until which the last check for namespace support can be reused.
         self.supports_namespaces_until = -math.inf
@@ -76,10 +84,14 @@ class Node:
         self._server_name = server_name
         # Whether a health check has ever reached a server through this address.
         self.routes_probes = False
-        self.create_channel(tls() if uses_tls else None)
+        self.set_tls(tls() if uses_tls else None)
 
-    def create_channel(self, tls: TlsContent | None) -> None:
-        """Makes later calls use a new channel. gRPC cannot change the credentials of one."""
+    def set_tls(self, tls: TlsContent | None) -> None:
+        """Replaces both connections. gRPC cannot change the credentials of a channel."""
+        self.connections = {traffic: self.create_connection(tls) for traffic in Traffic}
+        self.tls = tls
+
+    def create_connection(self, tls: TlsContent | None) -> Connection:
         options = dict(_CHANNEL_OPTIONS)
         if tls is None:
             channel = grpc.insecure_channel(self._target, list(options.items()))
@@ -87,13 +99,13 @@ class Node:
             if self._server_name:
                 options["grpc.ssl_target_name_override"] = self._server_name
             channel = grpc.secure_channel(self._target, tls.credentials(), list(options.items()))
-        self.connection = Connection(channel)
-        self.tls = tls
+        return Connection(channel)
 
     def record_failure(self) -> None:
         """Makes the next attempt check the node first."""
-        self.connection.is_responsive = False
-        self.connection.supports_namespaces_until = -math.inf
+        connection = self.connections[Traffic.CALLS]
+        connection.is_responsive = False
+        connection.supports_namespaces_until = -math.inf
 
 
 def _parse_address(address: str) -> tuple[bool, str]:

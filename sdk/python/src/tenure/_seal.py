@@ -54,7 +54,8 @@ class SealCalls:
     async def seal_status(self) -> SealStatus:
         """Returns the seal status of the node at the first address. It needs no token."""
         request = seal_pb2.GetSealStatusRequest()
-        return _to_status((await self._caller.call(request, seal_pb2.GetSealStatusResponse)).status)
+        reply = await self._caller.call(request, seal_pb2.GetSealStatusResponse, on_first_node=True)
+        return _to_status(reply.status)
 
     async def init(self, shares: int, threshold: int, *, recovery: bool = False) -> InitKeys:
         """Initializes a new cluster on the node at the first address. Save the returned keys.

@@ -12,6 +12,7 @@ from grpc import StatusCode
 
 from ._caller import Caller
 from ._errors import ClosedError, InvalidTokenError, TenureError, UnavailableError, from_rpc_error
+from ._node import Connection, Traffic
 from ._runtime import BLOCKING, Signal, run
 from ._transport import ATTEMPT_TIMEOUT_S, Backoff, M, MisconfigurationCheck, may_retry
 
@@ -73,7 +74,7 @@ class ResumingStream(Generic[M]):
                 misconfiguration.record(error, is_last)
                 if is_last:
                     raise
-                with caller.transport.reconnecting():
+                with caller.transport.reconnecting(Traffic.STREAMS):
                     self._closed.wait(delay)
                 continue
 
@@ -147,11 +148,8 @@ class ResumingStream(Generic[M]):
         namespace = self._caller.namespace
         node = self._node = transport.preferred()
 
-        with transport.use(node) as connection:
-            if not connection.is_responsive:
-                # A proxy without HTTP/2 might buffer the stream forever.
-                run(transport.probe(BLOCKING, node, connection, deadline))
-            run(transport.check_namespace_support(BLOCKING, node, connection, namespace, deadline))
+        with transport.use(node, Traffic.STREAMS) as connection:
+            self._check_connection(connection, deadline)
 
             metadata = transport.metadata(token, namespace)
             channel = connection.channel
@@ -162,6 +160,22 @@ class ResumingStream(Generic[M]):
         # `close` may have run before the call was stored.
         if self._closed.is_set():
             self._call.cancel()
+
+    def _check_connection(self, connection: Connection, deadline: float) -> None:
+        """Raises where a stream would hang: on a full or stalled connection, or without HTTP/2."""
+        caller, node = self._caller, self._node
+        transport, namespace = caller.transport, caller.namespace
+        # The time limit of a background watch is too short to connect.
+        deadline += max(ATTEMPT_TIMEOUT_S - caller.timeout, 0)
+
+        try:
+            run(transport.probe(BLOCKING, node, connection, deadline))
+        except UnavailableError:
+            # A failed channel reconnects only while a call waits, which is too rare on this one.
+            transport.redial(node, connection)
+            raise
+
+        run(transport.check_namespace_support(BLOCKING, node, connection, namespace, deadline))
 
 
 def _read_with_timeout(call: Any, timed_out: threading.Event) -> bytes | None:

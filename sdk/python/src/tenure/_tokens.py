@@ -111,15 +111,22 @@ class TokenCalls:
         return TokenInfo.from_auth(response.auth)
 
     async def revoke_token(self, token: str | Secret) -> tuple[str, ...]:
-        """Revokes a token, if it exists, with its descendants and leases. Returns any warnings."""
+        """Revokes a token, if it exists, with its descendants and leases. Returns any warnings.
+
+        One warning reports an unknown token, unless an earlier attempt may have revoked it.
+        """
         request = token_pb2.RevokeTokenRequest(token=Secret(token).expose())
         return tuple((await self._caller.call(request, token_pb2.RevokeTokenResponse)).warnings)
 
     async def revoke_self(self) -> None:
-        """Revokes the client's token, with its descendants and leases."""
+        """Revokes the client's token, with its descendants and leases.
+
+        Raises `InvalidTokenError` if the token is invalid, unless an earlier attempt may have
+        revoked it. A session's client never repeats the call with its next token.
+        """
         await self._caller.call(token_pb2.RevokeSelfRequest(), token_pb2.RevokeSelfResponse)
 
     async def revoke_accessor(self, accessor: str) -> tuple[str, ...]:
-        """Like `revoke_token`, by accessor. One of the warnings reports an unknown accessor."""
+        """Like `revoke_token`, by accessor."""
         request = token_pb2.RevokeAccessorRequest(accessor=accessor)
         return tuple((await self._caller.call(request, token_pb2.RevokeAccessorResponse)).warnings)

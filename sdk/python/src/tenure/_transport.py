@@ -1,6 +1,6 @@
 """Node selection, deadlines and retries.
 
-A call that may have been applied is resent only if it is idempotent or has a request ID.
+A call that may have been applied is resent only if `Call` declares that harmless.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from ._errors import (
     UntrustedServerError,
     from_rpc_error,
 )
-from ._node import Connection, Node
+from ._node import Connection, Node, Traffic
 from ._runtime import Metadata, Reply, Runtime, Signal
 from ._secret import Secret
 from ._tls_files import TlsContent, TlsFiles, TlsSettings
@@ -95,7 +95,8 @@ class Transport:
             return
 
         with self._channels_lock:
-            for connection in [*self._replaced, *(node.connection for node in self.nodes)]:
+            current = [connection for n in self.nodes for connection in n.connections.values()]
+            for connection in [*self._replaced, *current]:
                 connection.channel.close()
 
     def reload_client_certificate(self) -> None:
@@ -107,13 +108,13 @@ class Transport:
             self.update_channel(node, is_login=True)
 
     def update_channel(self, node: Node, is_login: bool = False) -> None:
-        """Replaces a node's channel if the TLS files have changed.
+        """Replaces a node's channels if the TLS files have changed.
 
         A working connection keeps its client certificate, which the renewal of a cert login needs.
         """
 
         def is_outdated(tls: TlsContent) -> bool:
-            keeps_identity = node.connection.is_responsive and not is_login
+            keeps_identity = node.connections[Traffic.CALLS].is_responsive and not is_login
             has_other_roots = node.tls is not None and tls.roots != node.tls.roots
             return has_other_roots or (tls != node.tls and not keeps_identity)
 
@@ -124,29 +125,32 @@ class Transport:
         with self._channels_lock:
             self.check_open()
             if is_outdated(tls := self._files.current()):
-                self._replaced.add(node.connection)
-                node.create_channel(tls)
+                self._replaced.update(node.connections.values())
+                node.set_tls(tls)
 
-    def _redial(self, node: Node, connection: Connection) -> None:
-        """Replaces a connection on which a call timed out. Its other calls and streams continue.
+    def redial(self, node: Node, connection: Connection) -> None:
+        """Replaces a connection, unless it is new. Its other calls and streams continue.
 
         Pings do not find a connection whose calls hang at a proxy or at one node.
         """
         with self._channels_lock:
-            is_current = node.connection is connection and not self.closed.is_set()
-            if is_current and time.monotonic() >= connection.replaceable_at:
-                self._replaced.add(connection)
-                node.create_channel(node.tls)
+            if self.closed.is_set() or time.monotonic() < connection.replaceable_at:
+                return
+
+            for traffic in Traffic:
+                if node.connections[traffic] is connection:
+                    self._replaced.add(connection)
+                    node.connections[traffic] = node.create_connection(node.tls)
 
     @contextlib.contextmanager
-    def use(self, node: Node) -> Iterator[Connection]:
+    def use(self, node: Node, traffic: Traffic) -> Iterator[Connection]:
         """Yields a node's connection for one attempt, which includes the checks before a call.
 
         Afterwards, closes the replaced connections that are idle.
         """
         self.update_channel(node)
         with self._channels_lock:
-            connection = node.connection
+            connection = node.connections[traffic]
             connection.add_user()
 
         try:
@@ -177,18 +181,18 @@ class Transport:
             self._preferred = (index + 1) % len(self.nodes)
 
     @contextlib.contextmanager
-    def reconnecting(self) -> Iterator[None]:
+    def reconnecting(self, traffic: Traffic) -> Iterator[None]:
         """Lets failed nodes reconnect during a backoff.
 
         gRPC does network I/O only while a call waits, and calls to a failed node fail at once. So
         without a call that waits for the connection, nearly every attempt to connect times out.
         """
         with contextlib.ExitStack() as checks:
-            for node in self.nodes:
-                if not node.connection.is_responsive:
+            for connection in (node.connections[traffic] for node in self.nodes):
+                if not connection.is_responsive:
                     # Another thread may have closed the channel.
                     with contextlib.suppress(ValueError):
-                        check: Any = node.connection.channel.unary_unary(HEALTH_CHECK)
+                        check: Any = connection.channel.unary_unary(HEALTH_CHECK)
                         checks.callback(check.future(b"", wait_for_ready=True).cancel)
             yield
 
@@ -205,15 +209,19 @@ class Transport:
 
     async def call(self, runtime: Runtime, call: Call, token: Secret | None) -> bytes:
         """Makes a unary call, retrying until it succeeds, fails permanently or times out."""
-        metadata, backoff = self.metadata(token, call.namespace), Backoff()
+        backoff = Backoff()
         first, count = (0, 1) if call.is_for_one_node else (self._preferred, len(self.nodes))
         misconfiguration = MisconfigurationCheck(count)
-        attempts, maybe_applied = 0, False
+        attempts = 0
         attempt_timeout = ATTEMPT_TIMEOUT_S if call.is_repeatable else math.inf
         while True:
             node = self.nodes[(first + attempts) % count]
+            metadata = self.metadata(token, call.namespace)
+            if call.maybe_applied:
+                metadata = (*metadata, ("x-tenure-retry", "true"))
+
             try:
-                with self.use(node) as connection:
+                with self.use(node, Traffic.CALLS) as connection:
                     await self._check_before(runtime, node, connection, call, attempts < count)
 
                     limit = min(call.deadline - time.monotonic(), attempt_timeout)
@@ -223,10 +231,11 @@ class Transport:
             except TenureError as error:
                 if call.remove_rejected_request_id(error):
                     return await self.call(runtime, call, token)
+                if call.is_confirmed_by(error):
+                    return b""
 
-                can_resend = call.is_repeatable or not error.maybe_applied
                 # A rejected retry does not undo an earlier attempt.
-                error.maybe_applied = maybe_applied = maybe_applied or error.maybe_applied
+                error.maybe_applied = call.maybe_applied = call.maybe_applied or error.maybe_applied
                 if not may_retry(error) or (call.is_seal and error.reason == "SEALED"):
                     raise
 
@@ -240,12 +249,12 @@ class Transport:
                     attempt_timeout *= 1.5
                 # Try the next address immediately, and back off only after a full round.
                 delay = 0 if attempts % count else backoff.next()
-                is_last = not can_resend or time.monotonic() + delay >= call.deadline
+                is_last = not call.can_resend() or time.monotonic() + delay >= call.deadline
                 misconfiguration.record(error, is_last)
                 if is_last:
                     raise with_time_limit(error, call.timeout) from None
                 if delay:
-                    with self.reconnecting():
+                    with self.reconnecting(Traffic.CALLS):
                         await runtime.wait_for(self.closed.is_set, delay, self.on_close)
             else:
                 connection.is_responsive = True
@@ -258,7 +267,7 @@ class Transport:
     ) -> None:
         """Checks the connection, and its support for the call's namespace, where necessary."""
         # gRPC does not report whether a failed call was ever sent.
-        if not (call.is_repeatable and connection.is_responsive):
+        if call.is_revocation or not (call.is_repeatable and connection.is_responsive):
             # A call that cannot be resent first looks for an address that passes.
             is_strict = not (call.is_repeatable or connection.is_responsive) and is_first_round
             await self.probe(runtime, node, connection, call.deadline, is_strict)
@@ -341,7 +350,7 @@ class Transport:
             return await runtime.send(connection.channel, path, message, metadata, timeout)
         except grpc.RpcError as failure:
             if failure.code() == StatusCode.DEADLINE_EXCEEDED:
-                self._redial(node, connection)
+                self.redial(node, connection)
             raise from_rpc_error(failure, node.address, path == HEALTH_CHECK) from None
         except ValueError:
             # Another thread closed the channel.

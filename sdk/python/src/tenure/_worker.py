@@ -12,7 +12,7 @@ from ._transport import Backoff
 
 RETRY_FIRST_S = 0.25
 # The maximum delay while the cluster is unavailable, and while the server rejects the call.
-_RETRY_MAX_S = 5.0
+RETRY_MAX_S = 5.0
 REJECTED_RETRY_MAX_S = 30.0
 # The time for which a background watch retries by itself, before its worker's backoff applies.
 WATCH_RETRY_S = 0.1
@@ -103,7 +103,7 @@ class Retry:
 
     def failed(self, error: TenureError, expires_at: float = 0) -> None:
         """Backs off, but fits several attempts in before the value to be replaced expires."""
-        maximum = _RETRY_MAX_S if error.is_transient else REJECTED_RETRY_MAX_S
+        maximum = RETRY_MAX_S if error.is_transient else REJECTED_RETRY_MAX_S
         if (remaining := expires_at - time.monotonic()) > 0:
             maximum = min(maximum, max(remaining / 4, RETRY_FIRST_S))
         self.postpone(maximum)
