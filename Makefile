@@ -136,6 +136,7 @@ test-setup:
 
 conformance: build ## the HTTP API against the conformance suite, with totals
 	.ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
+	.ci/isolated tests/conformance/restrictions $(TENURE)
 
 compare: build ## the same requests and command lines against Tenure and OpenBao, which it downloads (minutes)
 	bao="$$(.ci/bao)"; for tool in compare commands templates; do \

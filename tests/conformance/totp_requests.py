@@ -31,7 +31,7 @@ def all_of(server, values):
     for base, name in ((MADE, "made"), ({"key": KEY}, "taken")):
         for option in OPTIONS:
             for value in values + ['"SHA256"', '"sha1"', "6", "7", "8", "200", f'"{KEY}"', f'"{KEY.lower()}"', '"GEZDGNBVGY"']:
-                # OpenBao takes any size, and ends there.
+                # `restrictions` checks Tenure's limits on sizes.
                 if option.endswith("_size") and value == "99999999999":
                     continue
                 server.ask("DELETE", "t/keys/k")

@@ -30,7 +30,7 @@ def every_kind_of_bind(server: DevServer, ldap: Directory) -> None:
         expect(mount.policies(ODD_NAME), ["ops"])
         expect(mount.auth("zoë")["entity_id"], mount.auth("ZOË")["entity_id"])
         # The directory takes the last name for "ann".
-        for name in ["nobody", "a*", "ann)(uid=*", "\N{FULLWIDTH LATIN SMALL LETTER A}nn"]:
+        for name in ["nobody", "a*", "ann)(uid=*", " ann ", "\N{FULLWIDTH LATIN SMALL LETTER A}nn"]:
             expect((name, mount.status(name)), (name, 400))
         expect([mount.status("ann", password) for password in ["wrong", ""]], [400, 400])
         mount.write("config", {"userfilter": "(&({{.UserAttr}}={{.Username}})(employeeType=staff))"})
@@ -38,7 +38,9 @@ def every_kind_of_bind(server: DevServer, ldap: Directory) -> None:
         mount.write("config", {"userfilter": "(&({{.UserAttr}}={{.Username}})(!employeeType=staff))"})
         expect([mount.status("ann"), mount.status("bob")], [400, 200])
     expect(Mount(server, ldap.config(upndomain="example.com"), "Dev").policies("ann"), ["dev"])
-    expect(Mount(server, ldap.config(userattr="cn")).status("twin"), 400)
+    by_cn = Mount(server, ldap.config(userattr="cn"))
+    expect([by_cn.status(name) for name in ["ann smith", "ann  smith", "twin"]], [200, 400, 400])
+    expect(Mount(server, ldap.config(bindpass="")).status("ann"), 400)
 
 
 def groups_are_complete_or_the_login_fails(server: DevServer, ldap: Directory) -> None:
@@ -50,6 +52,7 @@ def groups_are_complete_or_the_login_fails(server: DevServer, ldap: Directory) -
     expect(mount.policies("ann"), ["unix"])
     mount.write("config", {"groupdn": f"ou=none,{BASE}"})
     expect(mount.status("ann"), 400)
+    expect(Mount(server, ldap.config(use_token_groups=True)).status("ann"), 400)
 
 
 def servers_are_verified(server: DevServer, ldap: Directory) -> None:

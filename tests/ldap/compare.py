@@ -126,36 +126,32 @@ def mappings(s: Session, ldap: Directory) -> None:
 def logins(s: Session, ldap: Directory, dead: str) -> None:
     ca, no_service = ldap.pem("ca.pem"), {"binddn": "", "bindpass": ""}
     staff = "(&({{.UserAttr}}={{.Username}})(employeeType=staff))"
-    names = ["ann", "ANN", " ann ", "bob", "Bob", "loner", "zoë", ODD_NAME, "nobody", "a*", "*", "ann)(uid=*", "a/b"]
+    names = ["ann", "bob", "Bob", "loner", "zoë", ODD_NAME, "nobody", "a*", "*", "ann)(uid=*", "a/b"]
     cases: list[tuple[str, dict[str, object], list[str]]] = [
         ("search", {}, [*names, "many"]),
         ("direct", no_service, names),
         ("discover", {**no_service, "discoverdn": True}, ["ann", "nobody"]),
-        ("binddn without password", {"bindpass": ""}, ["ann"]),
         ("wrong bindpass", {"bindpass": "wrong"}, ["ann"]),
         ("case-sensitive", {"case_sensitive_names": True}, ["ann", "bob", "Bob"]),
         ("username_as_alias", {"username_as_alias": True}, ["BOB", "ann"]),
         ("username_as_alias, case-sensitive", {"username_as_alias": True, "case_sensitive_names": True}, ["BOB"]),
         ("username_as_alias, upn", {"username_as_alias": True, "upndomain": "example.com"}, ["L.oner"]),
         ("username_as_alias, mail", {"username_as_alias": True, "userattr": "mail"}, ["Robert@example.com"]),
-        ("cn", {"userattr": "cn"}, ["ann smith", "ann  smith", "twin"]),
+        ("cn", {"userattr": "cn"}, ["ann smith", "twin"]),
         ("mail", {"userattr": "MAIL"}, ["ann@example.com", "robert@example.com"]),
         ("missing attribute", {"userattr": "mail", "userfilter": "(uid={{.Username}})"}, ["ann", "loner"]),
         ("userfilter", {"userfilter": staff}, ["ann", "bob"]),
-        ("userfilter, direct", {**no_service, "userfilter": staff}, ["ann", "bob"]),
         ("empty userfilter", {"userfilter": ""}, ["ann"]),
         ("wrong userdn", {"userdn": f"ou=none,{BASE}"}, ["ann"]),
         ("no userdn", {**no_service, "userdn": ""}, ["ann"]),
         ("upn", {"upndomain": "example.com"}, ["ann", "ann@example.com", "loner", "l.oner"]),
         ("upn, sam", {"upndomain": "example.com", "enable_samaccountname_login": True}, ["ann", "loner"]),
         ("no groupdn", {"groupdn": ""}, ["ann"]),
-        ("wrong groupdn", {"groupdn": f"ou=none,{BASE}"}, ["ann"]),
         ("empty groupfilter", {"groupfilter": ""}, ["ann"]),
         ("empty groupattr", {"groupattr": ""}, ["ann"]),
         ("absent groupattr", {"groupattr": "description"}, ["ann"]),
         ("anonymous groups", {"anonymous_group_search": True}, ["ann"]),
         ("paged", {"max_page_size": 7}, ["many"]),
-        ("token groups", {"use_token_groups": True}, ["ann"]),
         ("token policies", {"token_policies": "base", "token_no_default_policy": True}, ["ann"]),
         ("bound cidrs", {"token_bound_cidrs": "10.0.0.0/8"}, ["ann"]),
         ("ldaps", {"url": ldap.tls_url, "certificate": ca}, ["ann"]),
@@ -198,7 +194,7 @@ def passwords_and_renewals(s: Session, ldap: Directory) -> None:
     for password in ["changed", PASSWORD]:
         ldap.modify(f"uid=ann,{PEOPLE}", f"changetype: modify\nreplace: userPassword\nuserPassword: {password}")
         s.record(f"renew with the password {password}", "POST", "auth/token/renew", token)
-    for number, name in enumerate(["bob", "BOB", "Bob", "bob ", "bob"]):
+    for number, name in enumerate(["bob", "BOB", "Bob", "bob", "bob"]):
         s.log_in(f"wrong password {number}", mount, name, {"password": "wrong"})
     s.log_in("locked out", mount, "bob")
     s.record("unlock", "POST", f"sys/locked-users/{accessor}/unlock/bob")

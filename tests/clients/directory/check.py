@@ -16,7 +16,7 @@ from typing import Any
 import mock as mocks
 from launcher import DevServer
 from main import same, stage
-from mock import ACCOUNT, ADMIN, REDIRECT_URI, Mock, add_group, browser_login, client_config, object_id, outcome
+from mock import ACCOUNT, ADMIN, REDIRECT_URI, Fields, Mock, add_group, browser_login, client_config, object_id, outcome
 
 ROLE = {"user_claim": "email", "groups_claim": "groups", "allowed_redirect_uris": REDIRECT_URI}
 
@@ -110,6 +110,32 @@ def check_device(server: DevServer, mock: Mock, tenure: str, bao: str) -> None:
     same(json.loads(output)["wrap_info"]["creation_path"], "auth/azure/oidc/poll", errors)
 
 
+def check_device_bindings(server: DevServer, mock: Mock) -> None:
+    cases: list[tuple[Fields, Fields, bool]] = [
+        ({}, {}, True),
+        ({}, {"aud": "other"}, False),
+        ({}, {"iss": "other"}, False),
+        ({}, {"exp": 1}, False),
+        ({"bound_audiences": "other"}, {}, False),
+        ({"max_age": 60}, {}, False),
+        ({"token_bound_cidrs": "10.0.0.0/8"}, {}, False),
+    ]
+    cases += [({"bound_subject": subject}, {}, subject == "bob") for subject in ("bob", "Bob", "ann")]
+    emails = ("bob@acme.test", "BOB@acme.test", "")
+    cases += [({"bound_claims": {"email": email}}, {}, email == "bob@acme.test") for email in emails]
+
+    with stage("device: the ID token's claims and the role's bindings"):
+        for role, claims, is_allowed in cases:
+            server.call("DELETE", "auth/azure/role/bound")
+            server.call("POST", "auth/azure/role/bound", ROLE | {"callback_mode": "device"} | role)
+            started = server.call("POST", "auth/azure/oidc/auth_url", {"role": "bound", "client_nonce": "mine"})
+            mock.decide(mock.claims("bob", **claims))
+
+            poll = {"state": started["data"]["state"], "client_nonce": "mine"}
+            first, second = (server.request("POST", "auth/azure/oidc/poll", poll) for _ in range(2))
+            same([first[0] == 200, second[0]], [is_allowed, 400], f"{role} {claims}")
+
+
 def main(tenure: str, bao: str) -> None:
     with tempfile.TemporaryDirectory() as directory, mocks.running() as mock:
         home, config = Path(directory, "server"), Path(directory, "server.hcl")
@@ -122,6 +148,7 @@ def main(tenure: str, bao: str) -> None:
             check_azure(server, mock)
             check_gsuite(server, mock)
             check_device(server, mock, tenure, bao)
+            check_device_bindings(server, mock)
         for log in ("server.log", "audit.log"):
             text = (home / log).read_text()
             assert text and not any(secret in text for secret in ("canary", "PRIVATE KEY", "eyJ")), log

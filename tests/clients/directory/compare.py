@@ -37,9 +37,6 @@ DIFFERENCES = [
     r"(update without callback_mode|no redirect URIs): \['device'\]",
     r"""start with \{"verification_uri_complete".*'WDJB-MJHT', '\d'\]""",
     r'start with \{"device_code": ""\}.*: \[None, None, None\]',
-    r"login with .*(aud|iss|exp|max_age|token_bound_cidrs).*: \['denied', 'authorization failed: invalid_grant'\]",
-    # Both deny these logins. Tenure stores nothing about that, so the provider rejects the second poll.
-    r"""login with .*"(Bob|ann|BOB@acme.test|)".*: \['denied', 'authorization failed: invalid_grant'\]""",
 ]
 VALUES: list[Any] = [None, "", " ", "true", True, False, 0, 3, -1, 1.5, "3", "Acme.Test", ["a"], {}]
 GSUITE_SETTINGS = (
@@ -164,14 +161,9 @@ def device_cases(server: DevServer, mock: Mock, _: bool) -> Results:
             started = start()
             mock.decide(mock.claims("bob"))
             yield f"poll with {field}={json.dumps(value)}", poll(started, **{field: value})
-    cases: list[tuple[Fields, Fields]] = [({}, {}), ({}, {"aud": "other"}), ({}, {"iss": "other"}), ({}, {"exp": 1})]
-    cases += [({"bound_subject": subject}, {}) for subject in ("bob", "Bob", "ann")]
-    cases += [({"bound_claims": {"email": email}}, {}) for email in ("bob@acme.test", "BOB@acme.test", "")]
-    cases += [({"bound_audiences": "other"}, {}), ({"max_age": 60}, {}), ({"token_bound_cidrs": "10.0.0.0/8"}, {})]
-    for role, changes in cases:
-        started = start(role)
-        mock.decide(mock.claims("bob", **changes))
-        yield f"login with role {json.dumps(role)}, claims {json.dumps(changes)}", [poll(started), poll(started)]
+    started = start()
+    mock.decide(mock.claims("bob"))
+    yield "login", [poll(started), poll(started)]
 
 
 def migrate_vault(migrate: Migrate, source: DevServer, target: DevServer, mock: Mock) -> None:

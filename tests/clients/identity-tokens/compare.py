@@ -11,7 +11,6 @@ import itertools
 import json
 import re
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -133,7 +132,7 @@ def templates(issuer: Issuer) -> Results:
     for template in [*(f'{{"a": {{{{{name}}}}} }}' for name in names), *TEMPLATES]:
         yield template, [role(issuer, template=template.replace("ACCESSOR", issuer.accessor)), issue(issuer)]
     role(issuer, template='{"a": {{identity.entity.metadata.team}}, "b": {{identity.entity.metadata}} }')
-    for value in ('", "sub": "x', "\\", "{{identity.entity.id}}", "é\n", "\a", "1", "", " "):
+    for value in ('", "sub": "x', "\\", "{{identity.entity.id}}", "é\n", "1", "", " "):
         issuer.server.call("POST", "identity/entity/name/ann", {"metadata": {"team": value}})
         yield f"value {value!r}", issue(issuer)
 
@@ -157,10 +156,6 @@ def introspection(issuer: Issuer) -> Results:
         yield f"issuer={name}", is_active(issuer, token)
     role(issuer, template='{"nbf": {{time.now.plus.1h}} }')
     yield "not yet valid", is_active(issuer, issuer.token("r"))
-    role(issuer, ttl=1)
-    short = issuer.token("r")
-    time.sleep(max(jwt.decode(short, options={"verify_signature": False})["exp"] + 1 - time.time(), 0))
-    yield "just expired", is_active(issuer, short)
     issuer.send("DELETE", "role/r")
     yield "deleted role", is_active(issuer, token)
     # This write discards Vault's cached key set.

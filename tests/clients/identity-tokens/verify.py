@@ -41,6 +41,18 @@ def check_scheduled_rotation(issuer: Issuer, url: str, first: str, cached: jwt.P
     print("ok   a scheduled rotation uses a key that was already published")
 
 
+def check_claims_and_expiry(issuer: Issuer) -> None:
+    issuer.server.call("POST", "identity/entity/name/ann", {"metadata": {"team": "\a"}})
+    issuer.write("role/short", key="ES256", client_id="api", ttl=1, template='{"team": {{identity.entity.metadata.team}}}')
+    token = issuer.token("short")
+    claims = jwt.decode(token, options={"verify_signature": False})
+    check(claims["team"] == "\a", claims)
+
+    time.sleep(max(claims["exp"] + 1 - time.time(), 0))
+    check(not issuer.send("POST", "introspect", {"token": token})["active"], "an expired token is active")
+    print("ok   a control character is escaped, and introspection allows no leeway")
+
+
 def main(binary: str, openbao: str, script: str) -> None:
     with start(binary) as server, start(openbao) as bao:
         issuer, url = Issuer(server), f"{server.address}/v1/identity/oidc"
@@ -57,6 +69,7 @@ def main(binary: str, openbao: str, script: str) -> None:
             issuer.write(f"key/{algorithm}/rotate", verification_ttl=0)
             check(not any(subjects(new, url, "api", bao, script)), "a withdrawn key verifies the token")
             print(f"ok   {algorithm}: PyJWT, jose and OpenBao")
+        check_claims_and_expiry(issuer)
         issuer.write("key/minute", algorithm="ES256", allowed_client_ids="*", rotation_period=60, verification_ttl=600)
         issuer.write("role/minute", key="minute", client_id="api", ttl=600)
         cached = jwt.PyJWKSet.from_dict(issuer.send("GET", ".well-known/keys", token=""))

@@ -27,8 +27,8 @@ KEYS = {"ed25519": "ed25519", "p256": "ecdsa", "p521": "ecdsa -b 521", "rsa": "r
 ROLE = {"key_type": "ca", "allow_user_certificates": True, "allow_host_certificates": True}
 ANN = {"allowed_users": "ann", "default_user": "ann"}
 VALUES: list[Any] = [None, "", " ", ",", "x", "X", "*", "true", True, 0, 3, -1, "1h", [], ["x"], {}, {"a": "b"}, [{"a": "b"}]]
-NAMES = [None, "", " ", ",", "ann", "Ann", " ann ", "ann,bob", "ann,,root", "*", "ann\nroot", "example.com"]
-NAMES += ["a.example.com", "A.EXAMPLE.COM", "*.example.com", ".example.com", "badexample.com", "a.example.com."]
+NAMES = [None, "", "ann", "Ann", " ann ", "ann,bob", "ann,,root", "*", "example.com"]
+NAMES += ["a.example.com", "A.EXAMPLE.COM", "*.example.com", "badexample.com", "a.example.com."]
 LISTS = ["", " ", ",", "*", " *", "*,ann", "ann", "ANN", "ann, bob", "example.com", "Example.com", "*.example.com"]
 
 
@@ -110,9 +110,11 @@ def role_fields(engine: Engine) -> Results:
 
 def request_fields(engine: Engine) -> Results:
     engine.role(allowed_users="*", default_user="ann", allowed_extensions="*", allow_user_key_ids=True, ttl=600, max_ttl=3600)
-    names = ("public_key", "cert_type", "valid_principals", "ttl", "key_id", "critical_options", "extensions")
+    names = ("public_key", "cert_type", "ttl", "key_id", "critical_options", "extensions")
     for name, value in itertools.product(names, [*VALUES, "User", "host", "2h", {"a": None}, {"": ""}]):
         yield f"{name}={json.dumps(value)}", engine.sign(**{name: value})
+    for value in (None, "", "x", "X", "*", True, 3, [], ["x"], {}):
+        yield f"valid_principals={json.dumps(value)}", engine.sign(valid_principals=value)
     key = engine.key("p256.pub")
     for form, text in {"bare": key.split()[1], "twice": key + key, "cut": key[:60], "padded": f" {key}"}.items():
         yield f"{form} key", engine.sign(public_key=text)
@@ -120,7 +122,7 @@ def request_fields(engine: Engine) -> Results:
 
 def principals(engine: Engine) -> Results:
     roles: list[dict[str, Any]] = [{"allowed_users": names} for names in LISTS]
-    roles += [{"allowed_users": "*", "allow_empty_principals": True, "default_user": user} for user in ("", " ", "ann", "ann,bob")]
+    roles += [{"allowed_users": "*", "allow_empty_principals": True, "default_user": user} for user in ("", "ann", "ann,bob")]
     for names, flag in itertools.product(LISTS, ("allow_bare_domains", "allow_subdomains")):
         roles.append({"allowed_domains": names, flag: True})
     for role in roles:
@@ -132,7 +134,8 @@ def principals(engine: Engine) -> Results:
 
 def options(engine: Engine) -> Results:
     lists = ["", " ", ",", "*", "a", "A", "a,b", "a, b", "a,*"]
-    for name, allowed, default in itertools.product(("critical_options", "extensions"), lists, ({}, {"b": "1"})):
+    defaults = [("critical_options", {}), ("extensions", {}), ("extensions", {"b": "1"})]
+    for (name, default), allowed in itertools.product(defaults, lists):
         engine.role(**ANN, **{f"allowed_{name}": allowed, f"default_{name}": default})
         for sent in ({}, {"a": ""}, {"A": ""}, {"b": "2"}, {"a": "", "c": ""}):
             yield f"{name} allowed={allowed!r} default={default} sent={sent}", engine.sign(**{name: sent})
@@ -144,9 +147,9 @@ def key_lengths(engine: Engine) -> Results:
         results = [engine.role(**ANN, allowed_user_key_lengths={name: sizes}), engine.send("GET", "roles/r")]
         yield f"{name}={json.dumps(sizes)}", results + [engine.sign(public_key=engine.key(f"{key}.pub")) for key in KEYS]
     types = ("ec", "EC", "ecdsa", "ed25519", "ssh-ed25519", "ecdsa-sha2-nistp384", "rsa", "ssh-rsa", "dsa")
-    for lengths, name, bits in itertools.product(({}, {"ec": 384, "ed25519": 0, "rsa": 2048}), types, (0, 384, 2048)):
-        engine.role(**ANN, allowed_user_key_lengths=lengths)
-        yield f"issue {name} {bits} with {lengths}", engine.send("POST", "issue/r", {"key_type": name, "key_bits": bits})
+    engine.role(**ANN)
+    for name, bits in itertools.product(types, (0, 384, 2048)):
+        yield f"issue {name} {bits}", engine.send("POST", "issue/r", {"key_type": name, "key_bits": bits})
 
 
 def templates(engine: Engine) -> Results:
@@ -155,6 +158,7 @@ def templates(engine: Engine) -> Results:
     server.call("POST", "sys/policies/acl/sign", {"policy": 'path "ssh/sign/r" { capabilities = ["update"] }'})
     server.call("POST", "auth/userpass/users/ann", {"password": "p", "token_policies": "sign"})
     auth = server.call("POST", "auth/userpass/login/ann", {"password": "p"})["auth"]
+    engine.token = auth["client_token"]
     roles: dict[str, dict[str, Any]] = {
         "users": {"allowed_users": f"guest,{template}", "allowed_users_template": True},
         "literal": {"allowed_users": template},
@@ -162,8 +166,7 @@ def templates(engine: Engine) -> Results:
         "domains": {"allowed_domains": template, "allowed_domains_template": True, "allow_bare_domains": True},
         "extensions": {**ANN, "default_extensions": {"a": template, "b": ""}, "default_extensions_template": True},
     }
-    for value in ("no entity", "missing", "ann", "Ann", "", " ", "*", "a?n", "root ", "ann,root", template):
-        engine.token = engine.root if value == "no entity" else auth["client_token"]
+    for value in ("missing", "ann", "Ann", "*", template):
         server.call("POST", f"identity/entity/id/{auth['entity_id']}", {"metadata": {"w" if value == "missing" else "v": value}})
         for label, role in roles.items():
             engine.role(**role, key_id_format="{{role_name}} {{token_display_name}} {{x}}")

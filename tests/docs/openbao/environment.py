@@ -5,23 +5,22 @@ from launcher import ROOT_TOKEN, free_ports
 from proxy import proxy
 
 COPY = block(".py policies")
-REVIEW = block(".py review")
 
 
 def several_nodes(guide: Guide) -> None:
     stopped = f"http://127.0.0.1:{free_ports(1)[0]}"
-    guide.run(REVIEW, TENURE_ADDR=f"{guide.tenure.address},{stopped}")
-    guide.fails(REVIEW, f"FAILED: GET {stopped}/", TENURE_ADDR=f"{stopped},{guide.tenure.address}")
+    guide.run(COPY, TENURE_ADDR=f"{guide.tenure.address},{stopped}")
+    guide.fails(COPY, f"FAILED: GET {stopped}/", TENURE_ADDR=f"{stopped},{guide.tenure.address}")
 
 
 def pasted_token(guide: Guide) -> None:
-    guide.fails(REVIEW, ": 403", f"{SECRET}\r")
-    guide.run(REVIEW, token=f"{ROOT_TOKEN}\r")
+    guide.fails(COPY, ": 403", f"{SECRET}\r")
+    guide.run(COPY, token=f"{ROOT_TOKEN}\r")
 
 
 def plaintext_proxy(guide: Guide) -> None:
     for variable in ["http_proxy", "HTTP_PROXY"]:
-        guide.run(REVIEW, **{variable: f"http://127.0.0.1:{free_ports(1)[0]}"})
+        guide.run(COPY, **{variable: f"http://127.0.0.1:{free_ports(1)[0]}"})
 
 
 def create_namespace(guide: Guide, name: str) -> None:

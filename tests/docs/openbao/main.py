@@ -30,8 +30,6 @@ CHECKS = [
     transit.keys,
     transit.rejected_names,
     policies.common_task,
-    policies.wider_access,
-    policies.trailing_slash,
     policies.other_tokens_leases,
     policies.second_run,
     policies.rejected,

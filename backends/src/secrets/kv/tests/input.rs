@@ -226,8 +226,7 @@ fn policies_see_what_is_stored() {
     );
 }
 
-/// A denied value is denied in any spelling, and an allowed value is allowed only as spelled. Vault
-/// and OpenBao do the same, except that they accept other spellings of a denied value.
+/// A denied value is denied in any spelling, and an allowed value is allowed only as spelled.
 #[test]
 fn parameter_constraints_handle_alternate_spellings() {
     let mut cluster = TestCluster::with_kv(13, 2);
