@@ -37,6 +37,14 @@ def wait_until(what: str, attempt: Callable[[], T | None], timeout: float = TIME
     return result
 
 
+def expect_for(seconds: float, check: Callable[[], object]) -> None:
+    """Calls `check` repeatedly for this long. It must not raise."""
+    deadline = time.monotonic() + seconds
+    while time.monotonic() < deadline:
+        check()
+        time.sleep(0.1)
+
+
 def create_certificate(directory: Path, name: str, *options: str) -> Path:
     """Writes NAME.crt and NAME.key, and returns the first. Without options, it is a root CA."""
     command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
@@ -113,9 +121,11 @@ class Cluster:
         command = [self.binary, "server", f"-config={name}.json"]
         self._processes[address] = spawn(command, self.home / f"{name}.log", None, self.home)
 
-    def request(self, address: str, method: str, path: str, body: bytes = b"") -> tuple[int, bytes]:
+    def request(
+        self, address: str, method: str, path: str, body: bytes = b"", token: str = ""
+    ) -> tuple[int, bytes]:
         """Returns the status and the body of one node's response."""
-        headers = {"X-Vault-Token": self.root_token}
+        headers = {"X-Vault-Token": token or self.root_token}
         request = urllib.request.Request(
             f"{address}/v1/{path}", body or None, headers, method=method
         )
@@ -165,6 +175,10 @@ class Cluster:
         """Returns all addresses in the order that makes a client start at the active node."""
         active = self.active()
         return sorted(self.addresses, key=lambda address: address != active)
+
+    def active_last(self) -> list[str]:
+        """Returns all addresses in the order that makes a client start at a standby."""
+        return self.active_first()[::-1]
 
     def kill_active(self) -> None:
         process = self._processes[self.active()]

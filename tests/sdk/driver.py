@@ -25,8 +25,8 @@ class Driver:
     """One driver process. Only one thread may use it at a time."""
 
     def __init__(self, command: list[str], log: Path) -> None:
-        self.log = log
-        with log.open("w") as errors:
+        self.command, self.log = command, log
+        with log.open("a") as errors:
             self._process = subprocess.Popen(
                 command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors, text=True
             )

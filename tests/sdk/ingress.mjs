@@ -79,13 +79,17 @@ function serve(client, headers) {
   paths.push(headers[":path"]);
   connections.add(client.session);
 
-  const { hang, response, apply } = headers[":path"].includes(fault.method ?? "/") ? fault : {};
+  const { hang, response, apply, delay_ms, only_once } = headers[":path"].includes(fault.method ?? "/") ? fault : {};
+  if (only_once) fault = {};
+
   if (hang || stalledConnections.has(client.session)) {
     discard(client);
   } else if (apply) {
     sendToNode(client, headers).resume().on("end", () => respond(client, response));
   } else if (response) {
     respond(client, response);
+  } else if (delay_ms) {
+    setTimeout(() => client.destroyed || forward(client, headers), delay_ms);
   } else {
     forward(client, headers);
   }

@@ -8,6 +8,9 @@ from typing import NamedTuple
 from cluster import Cluster
 from driver import Driver
 
+# Matches the login of any auth method.
+LOGIN = "AuthService/Login"
+
 
 class Response(NamedTuple):
     """A response that the proxy creates itself."""
@@ -78,6 +81,15 @@ class Ingress:
         self._process.call(
             "fault", method=method, response=response._asdict(), apply=True
         )
+
+    def fail_next_call(self, method: str, *, apply: bool) -> None:
+        """Responds to one call of `method` with a 500. With `apply`, the node executes it first."""
+        response = http_response(500)._asdict()
+        self._process.call("fault", method=method, response=response, apply=apply, only_once=True)
+
+    def delay(self, method: str, seconds: float) -> None:
+        """Forwards each call of `method` late."""
+        self._process.call("fault", method=method, delay_ms=1000 * seconds)
 
     def recover(self) -> None:
         """Forwards new calls again. Calls that hang keep hanging."""

@@ -1,10 +1,9 @@
 """Scenarios for the typed token and lease methods, and for maintained leases."""
 
 import json
-import time
 from collections.abc import Callable
 
-from cluster import Cluster, wait_until
+from cluster import Cluster, expect_for, wait_until
 from scenario import DEFAULT_TIMEOUT_S, HOUR_S, Faults, Scenario, expect
 
 # The shortest TTL that must survive a failover.
@@ -104,11 +103,10 @@ def expiry(s: Scenario, lease: str) -> str | None:
 
 
 def expect_held(s: Scenario, lease: str, seconds: float) -> None:
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
+    def check() -> None:
         assert not is_lost(s), "the lease was reported as lost"
-        time.sleep(0.1)
 
+    expect_for(seconds, check)
     assert expiry(s, lease), "the lease expired, but was not reported as lost"
 
 

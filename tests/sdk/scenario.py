@@ -1,10 +1,12 @@
 """The fixture of one scenario for one SDK."""
 
 import contextlib
+import json
+import socket
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from cluster import TIMEOUT_S, Cluster, Postgres, wait_until, write_database_role
@@ -44,6 +46,18 @@ class Scenario:
         }
         self.driver.call("connect", **(defaults | settings))
 
+    def with_new_driver(self) -> "Scenario":
+        """Returns this scenario with another process of the same SDK."""
+        driver = Driver(self.driver.command, self.driver.log)
+        self.cleanup.callback(driver.kill)
+        return replace(self, driver=driver)
+
+    def closed_address(self, scheme: str) -> str:
+        """Returns an address that refuses connections until the scenario ends."""
+        closed = self.cleanup.enter_context(socket.socket())
+        closed.bind(("127.0.0.1", 0))
+        return f"{scheme}://127.0.0.1:{closed.getsockname()[1]}"
+
     def start_proxy(self) -> Ingress:
         return self.cleanup.enter_context(ingress(self.cluster, self.name))
 
@@ -57,15 +71,37 @@ class Scenario:
         """Returns a root token that shares its leases and stream limits with no other scenario."""
         return str(self.cluster.call("POST", "auth/token/create", ttl="24h")["client_token"])
 
+    def token_with(self, rules: dict[str, list[str]]) -> str:
+        """Returns a token with `default` and the scenario's policy, which gets these capabilities."""
+        paths = {path: {"capabilities": capabilities} for path, capabilities in rules.items()}
+        self.cluster.call("PUT", f"sys/policies/acl/{self.name}", policy=json.dumps({"path": paths}))
+
+        created = self.cluster.call("POST", "auth/token/create", policies=[self.name], ttl=HOUR_S)
+        return str(created["client_token"])
+
+    def is_valid(self, token: str) -> bool:
+        active = self.cluster.active()
+        status, _ = self.cluster.request(active, "GET", "auth/token/lookup-self", token=token)
+        assert status in (200, 403), f"the lookup failed with {status}"
+        return status == 200
+
+    def grant_to(self, token: str, ttl: int = HOUR_S, **fields: Any) -> str:
+        """Grants a lease without the SDK, and returns its ID."""
+        path, request = f"sys/leases/grant/{self.name}", json.dumps({"ttl": ttl, **fields}).encode()
+        status, body = self.cluster.request(self.cluster.active(), "POST", path, request, token)
+        assert status == 200, f"the grant failed with {status}: {body!r}"
+        return str(json.loads(body)["lease_id"])
+
     def create_token(self) -> Any:
         """Creates a token with the SDK."""
         return self.driver.call("token_create", policies=[self.name], ttl=HOUR_S)
 
     def create_approle(self, **settings: Any) -> None:
-        """Creates an AppRole that may use the scenario's secret and database role."""
+        """Creates an AppRole that may use the scenario's secret, database role and lease path."""
         rules = f"""
             path "secret/data/{self.name}" {{ capabilities = ["create", "update", "read"] }}
             path "db/creds/{self.name}" {{ capabilities = ["read"] }}
+            path "sys/leases/grant/{self.name}" {{ capabilities = ["update"] }}
         """
         self.cluster.call("PUT", f"sys/policies/acl/{self.name}", policy=rules)
         self.cluster.call("POST", f"sys/auth/{self.name}", type="approle")
