@@ -27,7 +27,23 @@ def wait_for_watch(server: ScriptedServer, *tokens: str) -> lease_pb2.WatchReque
     return eventually(lambda: next((w for w in watches(server) if w.tokens == [*tokens]), None))
 
 
+class ExclusiveWatchTest(ScriptedTest):
+    def test_the_first_tokens_watch_as_themselves_so_that_sudo_applies(self) -> None:
+        server = ScriptedServer(
+            self, RenewLease=[[renewed(HOUR_S)]], WatchLeases=[[STARTED, self.hang()]]
+        )
+
+        maintain(self.client(server.address), *"abcdefghij")
+
+        shared = eventually(lambda: [w.tokens for w in watches(server) if len(w.tokens) > 1])
+        self.assertEqual(shared, [["i", "j"]])
+        eventually(lambda: {*server.tokens["WatchLeases"]} >= {*"abcdefgh"})
+
+
 class ManyLeasesTest(ScriptedTest):
+    def setUp(self) -> None:
+        self.enter(mock.patch("tenure._shared_watch._EXCLUSIVE_MAX", 0))
+
     def server(self, *scripts: list[Step]) -> ScriptedServer:
         """Returns a server that renews every lease. After `scripts`, its watches are idle."""
         idle: list[Step] = [STARTED, self.hang()]
@@ -97,7 +113,27 @@ class ManyLeasesTest(ScriptedTest):
         start.set()
 
         self.assertEqual(first.wait_lost(TIMEOUT_S), LeaseLoss.REVOKED)
-        self.assertEqual((second.lost, third.lost), (LeaseLoss.TOKEN_INVALID, None))
+        # An agent may replace the token of each call, so only a renewal can confirm a notice.
+        self.assertEqual((second.lost, third.lost), (None, None))
+
+    def test_a_token_that_the_watch_reports_as_invalid_is_checked_at_once(self) -> None:
+        notice = lease_pb2.WatchResponse(tokens=[{"position": 1, "reason": "INVALID_TOKEN"}])
+        start, revocation = self.hang(), self.hang()
+        server = self.server(
+            [start, STARTED, self.hang()], [STARTED, revocation, notice, self.hang()]
+        )
+        client = self.client(server.address)
+        [first] = maintain(client, "a")
+        eventually(lambda: watches(server))
+        [second] = maintain(client, "b")
+        start.set()
+        eventually(lambda: len(server.tokens["RenewLease"]) == 4)
+
+        server.scripts["RenewLease"] = [[INVALID]]
+        revocation.set()
+
+        self.assertEqual(second.wait_lost(TIMEOUT_S), LeaseLoss.TOKEN_INVALID)
+        self.assertIsNone(first.lost)
 
     def test_the_watch_outlives_the_token_that_opened_it(self) -> None:
         server = self.server([STARTED, self.hang()], [INVALID], [STARTED, REVOKED, self.hang()])

@@ -93,6 +93,14 @@ class RevocationTest(ScriptedTest):
         self.assertRaises(tenure.InvalidTokenError, session.client.write, "auth/token/revoke-self")
         self.assertEqual(server.tokens["Write"], ["b"])
 
+    def test_a_path_with_a_namespace_does_not_revoke_the_next_token_either(self) -> None:
+        server = ScriptedServer(self, LoginUserpass=[[login("a")], [login("b")]], Write=[[INVALID]])
+        client = self.client(server.address).session(USER).client
+
+        self.assertRaises(tenure.InvalidTokenError, client.write, "shop/auth/token/revoke-self")
+
+        self.assertEqual(server.tokens["Write"], ["a"])
+
     def test_a_logout_is_retried(self) -> None:
         server = ScriptedServer(self, LoginUserpass=[[login("a")]], RevokeSelf=[[LOST], [INVALID]])
 

@@ -86,7 +86,9 @@ class Call:
 
         endpoint = generic_path.rstrip("/")
         self.is_revocation = method.name.startswith("Revoke")
-        self.needs_same_token = self.path == _REVOKE_SELF or endpoint == "auth/token/revoke-self"
+        # The path can start with a namespace.
+        revokes_self = f"/{endpoint}".endswith("/auth/token/revoke-self")
+        self.needs_same_token = self.path == _REVOKE_SELF or revokes_self
 
         reads_init = (method.name, endpoint) == ("Read", "sys/init")
         has_node_path = bool(_NODE_PATHS.fullmatch(endpoint)) and not reads_init

@@ -202,10 +202,11 @@ class Client(BaseClient):
         first renewal fails, but a lease that cannot be extended is held until it expires.
         A session's client keeps using the token that it has now.
 
-        The leases of a client and its copies share one thread for renewals, and one watch for each
-        namespace and 1,000 tokens. The next renewal finds a revocation that the watch does not
-        report: that of a lease in another namespace, or, if the watch has several tokens, of a
-        lease that is renewed through `sudo`. A use-limited token also spends uses on the watch.
+        The leases of a client and its copies share one thread for renewals. The first eight tokens
+        have a watch each, and further tokens share one for each namespace and 1,000 tokens. No
+        watch covers a lease in another namespace, and a shared watch covers no lease that is
+        renewed through `sudo`. The next renewal finds such a lease's revocation. A use-limited
+        token also spends uses on the watch.
         """
         lease_id = lease if isinstance(lease, str) else lease.id
         return MaintainedLease(LeaseRenewer(self._caller, lease_id, increment))

@@ -1,7 +1,7 @@
 """The watch that reports revocations to the maintained leases of many tokens.
 
-The server and proxies limit streams, so a token cannot have one of its own. One token's expiry or
-revocation must never end the watch for the others.
+The server and proxies limit streams, so only a few tokens can have one of their own. One token's
+expiry or revocation must never end the watch for the others.
 """
 
 from __future__ import annotations
@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("tenure")
 
+# A client's first watches have one token each, because `sudo` has no effect on a listed token.
+_EXCLUSIVE_MAX = 8
 # The server's limit on `WatchRequest.tokens`.
 _TOKENS_MAX = 1_000
 # The tokens that are added within this time cause one reopening, at which the server looks up all.
@@ -53,8 +55,9 @@ class SharedWatcher(Worker):
     The stream is authenticated with the newest token, which is likely to outlive the others.
     """
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: Caller, capacity: int) -> None:
         super().__init__()
+        self._capacity = capacity
         self._caller = dataclasses.replace(caller, timeout=WATCH_RETRY_S)
         # The leases by token, oldest token first.
         self._renewers: dict[Secret | None, set[LeaseRenewer]] = {}
@@ -75,12 +78,15 @@ class SharedWatcher(Worker):
 
     @classmethod
     def subscribe(cls, renewer: LeaseRenewer) -> SharedWatcher:
-        token = renewer.caller.token
+        caller, token = renewer.caller, renewer.caller.token
         with _lock:
-            peers = [w for w in _watchers.copy() if w._caller.scope == renewer.caller.scope]
+            running = [w for w in _watchers.copy() if w._caller.transport is caller.transport]
+            capacity = 1 if len(running) < _EXCLUSIVE_MAX else _TOKENS_MAX
+
+            peers = [w for w in running if w._caller.scope == caller.scope]
             suitable = [w for w in peers if token in w._renewers]
-            suitable += [w for w in peers if len(w._renewers) < _TOKENS_MAX]
-            watcher = suitable[0] if suitable else cls(renewer.caller)
+            suitable += [w for w in peers if len(w._renewers) < min(w._capacity, capacity)]
+            watcher = suitable[0] if suitable else cls(caller, capacity)
             _watchers.add(watcher)
 
             if token not in watcher._renewers:
@@ -141,10 +147,10 @@ class SharedWatcher(Worker):
             return self._stream
 
     def _report_losses(self, message: lease_pb2.WatchResponse) -> None:
+        # An agent may replace the token of each call but not a listed one, so confirm each loss.
         for notice in message.tokens:
             if notice.reason == "INVALID_TOKEN" and notice.position < len(self._stream_tokens):
-                for renewer in self._leases_of({self._stream_tokens[notice.position]}):
-                    renewer.lose(LeaseLoss.TOKEN_INVALID)
+                self._check_soon({self._stream_tokens[notice.position]})
 
         losses = {event.lease_id: _LOSS_BY_EVENT.get(event.kind) for event in message.events}
         for renewer in self._leases_of(set(self._stream_tokens)):
