@@ -96,6 +96,18 @@ func TestAWatchOutlivesTheTokenThatOpenedIt(t *testing.T) {
 	awaitRenewals(t, f, "b", 2)
 }
 
+func TestANewLeaseReopensAWatchThatRejectedAnAgentsPreviousToken(t *testing.T) {
+	t.Parallel()
+	f := newFake(t).on(renewLease, renewedFor(time.Hour)).on(leaseWatch, script{invalidToken}, script{progress, hang})
+	client := newClient(t, f.address).WithToken(Secret{})
+	must(client.MaintainLease(ctx, "old"))
+	awaitRenewals(t, f, "", 2)
+
+	must(client.MaintainLease(ctx, "new"))
+
+	eventually(t, "the watch is open again", func() bool { return len(f.received(leaseWatch)) == 2 })
+}
+
 func TestWatchesAreSharedWithinTheirLimits(t *testing.T) {
 	t.Parallel()
 	f := newFake(t).on(supportCheck, confirmShop)

@@ -43,6 +43,12 @@ func (s *sharedWatches) add(c *Client, id string, life *lifetime) (remove func()
 	}
 	token.leases[life] = id
 
+	// An agent may have logged in again since the watch was rejected.
+	if token.isRejected && key.token == "" {
+		token.isRejected = false
+		notify(token.watch.joined)
+	}
+
 	return func() {
 		// The watch's goroutine needs the lock in order to exit.
 		if isUnused := s.remove(key, life); isUnused {
