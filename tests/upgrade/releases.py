@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from nodes import CheckFailed
+
+PROTO_CRATE = Path(__file__).resolve().parents[2] / "proto/src/lib.rs"
 
 
 @dataclass(frozen=True)
@@ -25,6 +28,11 @@ class Release:
     grants_read_leases: bool = True
     has_python_sdk: bool = True
     saves_newer_snapshots: bool = True
+
+    def needs_raise(self) -> bool:
+        """Returns whether this tree has a higher cluster version than the release."""
+        [current] = re.findall(r"CLUSTER_VERSION: u32 = (\d+);", PROTO_CRATE.read_text())
+        return self.cluster_version < int(current)
 
     @staticmethod
     def from_binary(binary: Path) -> Release:

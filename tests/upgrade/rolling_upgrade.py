@@ -44,12 +44,22 @@ class RollingUpgrade:
         clients = OldClients(self.directory / "clients", self.old, self.release)
         root_batch_token = self.issue_batch_token("")
         old_snapshot = clients.save_snapshot(self.members[0])
-        self.raise_version()
+
+        if self.release.needs_raise():
+            self.raise_version()
+        else:
+            print(f"SKIPPED: the raise checks, because {self.release.version} has the current cluster version")
+        self.compare_states()
+
         active = self.active()
         clients.check(next(node for node in self.members if node is not active))
         self.verify("the old release's clients work")
-        self.check_old_binary_is_rejected()
-        self.check_snapshots(old_snapshot, root_batch_token)
+
+        if self.release.needs_raise():
+            self.check_old_binary_is_rejected()
+            self.check_snapshots(old_snapshot, root_batch_token)
+        else:
+            self.check_snapshots_of_one_version(old_snapshot)
         print(f"ok: {self.workload.acknowledged} acknowledged writes, {self.checks} checks")
 
     def create_old_cluster(self) -> None:
@@ -67,7 +77,8 @@ class RollingUpgrade:
         node = self.join(self.new)
         self.verify("a new node joined the old cluster")
         check(self.active().binary == self.old, "the leader should run the old binary")
-        check(RAISE_COMMAND in node.cli("status").stdout, "status does not show the pending raise")
+        is_pending = RAISE_COMMAND in node.cli("status").stdout
+        check(is_pending == self.release.needs_raise(), f"status shows a pending raise: {is_pending}")
         if self.release.gated_setup:
             self.active().call(*self.release.gated_setup)
             # This read makes the new node catch up with the write.
@@ -124,11 +135,14 @@ class RollingUpgrade:
             check(RAISE_COMMAND not in node.cli("status").stdout, f"{node.name}: still pending")
         if self.release.gated_request:
             standby.call(*self.release.gated_request)
+        self.verify("cluster version raised")
 
-        # Both releases have applied entries to these states.
+    def compare_states(self) -> None:
+        """Both releases have applied entries to these states."""
+        active = self.active()
+        standby = next(node for node in self.members if node is not active)
         compared = standby.cli("operator", "raft", "verify")
         check(compared.returncode == 0, f"the state check did not pass: {compared.stdout}{compared.stderr}")
-        self.verify("cluster version raised")
 
     def check_old_binary_is_rejected(self) -> None:
         self.check_old_binary_does_not_start(self.active())
@@ -174,6 +188,20 @@ class RollingUpgrade:
         is_kept = self.cluster_version() == raised > self.release.cluster_version
         check(is_kept, "the restore lowered the version")
         print("snapshots carry the version, and a restore keeps it")
+
+    def check_snapshots_of_one_version(self, old_snapshot: bytes) -> None:
+        """Each release restores a snapshot that the cluster saved under the new one."""
+        self.workload.stop()
+        active = self.active()
+        other = self.new_node(self.old)
+        self.initialize(other)
+
+        other.call("POST", "sys/storage/raft/snapshot-force", active.snapshot())
+        other.unseal(self.unseal_key)
+        wait_for("the restored data", lambda: other.call("GET", "sys/mounts/kv1", None, self.root_token))
+
+        active.call("POST", "sys/storage/raft/snapshot", old_snapshot)
+        print("both releases restore the snapshots")
 
     def issue_batch_token(self, namespace: str) -> str:
         """Returns an orphan with the policy `reader`. The namespace is empty or ends in a slash."""
@@ -277,14 +305,17 @@ class RollingUpgrade:
 
     def check_gate(self, node: Node) -> None:
         self.check_namespace_is_not_ignored()
+        if not self.release.needs_raise():
+            return
         if not self.release.gated_request:
             print(f"SKIPPED: releases.py names no request that {self.release.version} cannot store")
             return
         response = node.request(*self.release.gated_request)
         check(RAISE_COMMAND.encode() in response.body, f"{node.name}: gated request: {response}")
 
-    @staticmethod
-    def check_raise_fails(node: Node, reason: str) -> None:
+    def check_raise_fails(self, node: Node, reason: str) -> None:
+        if not self.release.needs_raise():
+            return
         result = node.cli("operator", "cluster-version", "raise")
         check(
             result.returncode == 2 and reason in result.stderr,
