@@ -3,7 +3,7 @@
 use std::{env, error::Error, fs, path::PathBuf};
 
 use prost::Message;
-use prost_types::FileDescriptorSet;
+use prost_types::{FileDescriptorSet, method_options::IdempotencyLevel};
 
 const PUBLIC_FILES: &[&str] = &[
     "tenure/v1/token.proto",
@@ -211,11 +211,13 @@ fn has_request_id(public: &FileDescriptorSet, name: &str) -> bool {
         .any(|field| field.name() == "request_id")
 }
 
-/// Generates an `impl Rpc` for each request, and macros that list the unary requests.
+/// Generates an `impl Rpc` for each request, a list of the idempotent methods, and macros that list
+/// the unary requests.
 fn generate_rpc_impls(public: &FileDescriptorSet) -> String {
     let mut impls = String::new();
     let mut list = String::new();
     let mut typed = String::new();
+    let mut idempotent = String::new();
 
     for file in &public.file {
         for service in &file.service {
@@ -232,10 +234,18 @@ fn generate_rpc_impls(public: &FileDescriptorSet) -> String {
                     ""
                 };
 
+                let level = method.options.as_ref().map(|set| set.idempotency_level());
+                let is_idempotent =
+                    level.is_some_and(|level| level != IdempotencyLevel::IdempotencyUnknown);
+                if is_idempotent {
+                    idempotent += &format!("\"/{package}.{service}/{method_name}\",\n");
+                }
+
                 impls += &format!(
                     "impl crate::Rpc for {request} {{
                         const METHOD: &'static str = \"/{package}.{service}/{method_name}\";
                         const MESSAGE: &'static str = \"{package}.{request}\";
+                        const IS_IDEMPOTENT: bool = {is_idempotent};
                         type Answer = {answer};
                         {request_id}
                     }}\n"
@@ -255,6 +265,8 @@ fn generate_rpc_impls(public: &FileDescriptorSet) -> String {
 
     format!(
         "{impls}
+        /// The paths of the methods whose `idempotency_level` declares them safe to repeat.
+        pub const IDEMPOTENT_METHODS: &[&str] = &[{idempotent}];
         /// Invokes the macro `$with` with the request types of all unary methods but typed calls.
         #[macro_export]
         macro_rules! unary_requests {{

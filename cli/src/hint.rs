@@ -72,8 +72,8 @@ pub(crate) fn for_error(error: &Error) -> Option<&'static str> {
             Some("Run `tenure secrets list` or `tenure auth list` to see the mounted paths.")
         }
         _ if error.reason() == Some("PERMISSION_DENIED") && !is_failed_login(error) => Some(
-            "Run `tenure token capabilities -explain PATH` to see which policy rules apply to \
-             your token.",
+            "Ask an administrator which policy rules apply to your token. Given its accessor, they \
+             can run `tenure token capabilities -explain -accessor ACCESSOR PATH`.",
         ),
         _ if error.message().contains("send the request in") => {
             Some("Select that namespace with -namespace, and leave it out of the argument.")

@@ -1,18 +1,16 @@
-//! `AuditService` calls. Audit devices are local to a node, so each call goes only to the first address.
+//! `AuditService` calls. Audit devices are local to a node, so the calls that manage them go only to the
+//! first address.
 //! Use [`Client::at`] to select another node.
 
 use tenure_proto::v1;
 
-use crate::retry::Idempotency;
 use crate::{call::Client, error::Error};
 
 impl Client {
     /// Lists the node's audit devices, sorted by name.
     pub async fn list_audit_devices(&self) -> Result<Vec<v1::AuditDevice>, Error> {
         let request = v1::ListAuditDevicesRequest {};
-        let response = self
-            .invoke_first_node(Idempotency::Repeatable, request)
-            .await?;
+        let response = self.invoke_first_node(request).await?;
         Ok(response.devices)
     }
 
@@ -33,10 +31,7 @@ impl Client {
         let request = v1::EnableAuditDeviceRequest {
             device: Some(device),
         };
-        Ok(self
-            .invoke_first_node(Idempotency::Once, request)
-            .await?
-            .warnings)
+        Ok(self.invoke_first_node(request).await?.warnings)
     }
 
     /// Disables an audit device that was enabled through the API. Succeeds even if it does not
@@ -45,19 +40,17 @@ impl Client {
         let request = v1::DisableAuditDeviceRequest {
             path: path.to_owned(),
         };
-        self.invoke_first_node(Idempotency::Once, request).await?;
+        self.invoke_first_node(request).await?;
         Ok(())
     }
 
-    /// Returns the HMAC that represents a value in an audit device's records.
+    /// Returns the HMAC that represents a value in an audit device's records. It is the same on every
+    /// node, so this call fails over.
     pub async fn hash_audit_input(&self, path: &str, input: &str) -> Result<String, Error> {
         let request = v1::HashAuditInputRequest {
             path: path.to_owned(),
             input: input.to_owned(),
         };
-        let response = self
-            .invoke_first_node(Idempotency::Repeatable, request)
-            .await?;
-        Ok(response.hash)
+        Ok(self.invoke(request).await?.hash)
     }
 }

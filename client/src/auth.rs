@@ -2,7 +2,6 @@
 
 use tenure_proto::{Rpc, v1};
 
-use crate::retry::Idempotency;
 use crate::wire::{encode, mfa_code};
 use crate::{call::Client, error::Error, lockout::has_lockout, secret::Secret};
 
@@ -161,7 +160,7 @@ impl Client {
     ) -> Result<Login, Error> {
         let unauthenticated = self.without_token();
         // The credentials may be single-use.
-        let (auth, warnings) = split(unauthenticated.invoke(Idempotency::Once, request).await?);
+        let (auth, warnings) = split(unauthenticated.invoke(request).await?);
         let mut auth = auth.ok_or_else(|| Error::protocol("the server's response has no token"))?;
         auth.warnings.extend(warnings);
 

@@ -148,7 +148,7 @@ impl Client {
     /// Resumes lease expiration, which a restore pauses. Returns the time at which the pause began.
     pub async fn resume_expiration(&self) -> Result<Option<prost_types::Timestamp>, Error> {
         let request = v1::ResumeExpirationRequest {};
-        let response = self.invoke(Idempotency::Once, request).await?;
+        let response = self.invoke(request).await?;
         Ok(response.held_since)
     }
 

@@ -215,6 +215,8 @@ impl Builder {
                 wrapping: None,
                 rejected_logins: None,
                 mfa_codes: Vec::new(),
+                is_for_watches: false,
+                lease_watches: Arc::default(),
                 builder: Arc::new(self),
             },
         ))

@@ -19,7 +19,7 @@ use tenure_proto::Rpc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{Response, Status, metadata::AsciiMetadataValue};
 
-use self::metadata::StreamMetadata;
+use self::metadata::{StreamMetadata, mark_retry};
 pub(crate) use crate::scope::Scope;
 use crate::{
     builder::Builder,
@@ -30,7 +30,7 @@ use crate::{
     node::Node,
     retry::{AttemptLimit, Idempotency, Round, backoff, is_node_unavailable, may_retry},
     secret::Secret,
-    session::TokenSource,
+    session::{SharedWatches, TokenSource},
     transport::Transport,
     wire::{authorization, decode, encode, unary},
     wrapping::{Wrapping, unless_wrapped},
@@ -65,6 +65,10 @@ pub(crate) struct Settings {
     pub(crate) rejected_logins: Option<Arc<RejectedLogins>>,
     /// The `x-vault-mfa` values to send with each call.
     pub(crate) mfa_codes: Vec<AsciiMetadataValue>,
+    /// Whether requests use the nodes' connections for watches.
+    pub(crate) is_for_watches: bool,
+    /// The watches that the maintained leases of all clones share.
+    pub(crate) lease_watches: Arc<SharedWatches>,
     /// The builder that the client came from, without its token.
     pub(crate) builder: Arc<Builder>,
 }
@@ -86,13 +90,24 @@ impl Client {
     /// Returns the node at `index`. A session's client uses the connections of the current login,
     /// which may present a newer client certificate.
     fn node(&self, index: usize) -> Option<Arc<Node>> {
-        let own = self.nodes.get(index)?;
-        let Some(TokenSource::Session(session)) = &self.settings.token else {
-            return Some(Arc::clone(own));
-        };
-        let current = session.login_client().nodes;
-        let found = current.iter().find(|node| node.address == own.address);
-        Some(Arc::clone(found.unwrap_or(own)))
+        let mut node = Arc::clone(self.nodes.get(index)?);
+
+        if let Some(TokenSource::Session(session)) = &self.settings.token {
+            let current = session.login_client().nodes;
+            let found = current.iter().find(|other| other.address == node.address);
+            node = found.cloned().unwrap_or(node);
+        }
+
+        if self.settings.is_for_watches {
+            node = node.for_watches();
+        }
+        Some(node)
+    }
+
+    /// Returns a copy of the client whose watches cannot use up the streams of calls and renewals.
+    pub(crate) fn for_watches(mut self) -> Client {
+        self.settings.is_for_watches = true;
+        self
     }
 
     /// Returns a client for only the address at `index`, or `None` if the index is out of range.
@@ -134,7 +149,14 @@ impl Client {
     }
 
     /// Makes a unary call on any node, retrying until it succeeds, fails permanently or times out.
-    pub(crate) async fn invoke<R: Rpc>(
+    /// The proto file determines whether the call is resent after an unknown outcome.
+    pub(crate) async fn invoke<R: Rpc>(&self, request: R) -> Result<R::Answer, Error> {
+        self.invoke_as(Idempotency::for_method::<R>(), request)
+            .await
+    }
+
+    /// Like [`Self::invoke`], for a call whose rule differs from its method's.
+    pub(crate) async fn invoke_as<R: Rpc>(
         &self,
         idempotency: Idempotency,
         request: R,
@@ -144,11 +166,8 @@ impl Client {
     }
 
     /// Makes a unary call on the first address only.
-    pub(crate) async fn invoke_first_node<R: Rpc>(
-        &self,
-        idempotency: Idempotency,
-        request: R,
-    ) -> Result<R::Answer, Error> {
+    pub(crate) async fn invoke_first_node<R: Rpc>(&self, request: R) -> Result<R::Answer, Error> {
+        let idempotency = Idempotency::for_method::<R>();
         self.invoke_in(Scope::FirstNode, idempotency, request).await
     }
 
@@ -246,10 +265,12 @@ impl Client {
             let remaining = expires_at.saturating_duration_since(Instant::now());
             let attempt_timeout = match idempotency {
                 Idempotency::Repeatable => remaining.min(read_timeout),
-                Idempotency::Once => remaining,
+                Idempotency::Slow | Idempotency::Once => remaining,
             };
 
-            let request = self.request(message.clone(), token.as_deref(), attempt_timeout)?;
+            let mut request = self.request(message.clone(), token.as_deref(), attempt_timeout)?;
+            mark_retry(request.metadata_mut(), last_failure.as_ref());
+
             let outcome = match ready {
                 Ok(()) => {
                     let sending = node.attempt(send(node.transport(), request));
@@ -328,7 +349,7 @@ impl Client {
     ) -> Result<(), Error> {
         match idempotency {
             Idempotency::Repeatable => node.ready(limit).await?,
-            Idempotency::Once => node.ready_for_write(limit, deadline).await?,
+            Idempotency::Slow | Idempotency::Once => node.ready_for_write(limit, deadline).await?,
         }
 
         let remaining = deadline.saturating_duration_since(Instant::now());

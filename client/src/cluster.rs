@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use tenure_proto::v1::{self, remove_peer_request::Peer as WirePeer};
 
-use crate::retry::Idempotency;
 use crate::{call::Client, error::Error, secret::Secret, tokens::try_proto_duration};
 
 /// Identifies a cluster member.
@@ -29,7 +28,7 @@ impl Client {
     /// Returns the cluster's members and status.
     pub async fn cluster_status(&self) -> Result<v1::GetClusterStatusResponse, Error> {
         let request = v1::GetClusterStatusRequest::default();
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke(request).await
     }
 
     /// Lists the Tenure versions that have run the cluster, oldest first.
@@ -41,7 +40,7 @@ impl Client {
                 page_size: 0,
                 page_token: page_token.clone(),
             };
-            let page = self.invoke(Idempotency::Repeatable, request).await?;
+            let page = self.invoke(request).await?;
             versions.extend(page.versions);
             page_token = page.next_page_token;
             if page_token.is_empty() {
@@ -54,7 +53,7 @@ impl Client {
     /// must be reachable and support it. Older releases refuse to start afterwards.
     pub async fn raise_cluster_version(&self) -> Result<v1::RaiseClusterVersionResponse, Error> {
         let request = v1::RaiseClusterVersionRequest {};
-        self.invoke(Idempotency::Once, request).await
+        self.invoke(request).await
     }
 
     /// Creates a join token. If `ttl` is `None`, the server's default applies.
@@ -62,7 +61,7 @@ impl Client {
         let request = v1::CreateJoinTokenRequest {
             ttl: ttl.map(try_proto_duration).transpose()?,
         };
-        let response = self.invoke(Idempotency::Once, request).await?;
+        let response = self.invoke(request).await?;
         Ok(JoinToken {
             token: Secret::new(response.join_token),
             expire_time: response.expire_time,
@@ -111,7 +110,7 @@ impl Client {
             join_token: join_token.map_or("", Secret::expose).to_owned(),
             ..v1::JoinRequest::default()
         };
-        let response = self.invoke_first_node(Idempotency::Once, request).await?;
+        let response = self.invoke_first_node(request).await?;
         Ok(response.node_id)
     }
 
@@ -123,7 +122,7 @@ impl Client {
                 Peer::Name(name) => WirePeer::Name(name),
             }),
         };
-        self.invoke(Idempotency::Once, request).await?;
+        self.invoke(request).await?;
         Ok(())
     }
 
@@ -134,7 +133,7 @@ impl Client {
             Peer::Name(name) => v1::promote_peer_request::Peer::Name(name),
         });
         let request = v1::PromotePeerRequest { peer };
-        self.invoke(Idempotency::Once, request).await?;
+        self.invoke(request).await?;
         Ok(())
     }
 
@@ -145,7 +144,7 @@ impl Client {
             Peer::Name(name) => v1::demote_peer_request::Peer::Name(name),
         });
         let request = v1::DemotePeerRequest { peer };
-        self.invoke(Idempotency::Once, request).await?;
+        self.invoke(request).await?;
         Ok(())
     }
 
@@ -188,14 +187,14 @@ impl Client {
             self.recovery_status(id).await?;
         }
 
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         Ok(response.status.unwrap_or_default())
     }
 
     /// Returns the cluster's recoveries, and whether their old members are fenced.
     pub async fn fence_status(&self) -> Result<v1::FenceStatus, Error> {
         let request = v1::GetFenceRequest::default();
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         Ok(response.status.unwrap_or_default())
     }
 
@@ -205,7 +204,7 @@ impl Client {
         let request = v1::GetFenceRequest {
             recovery_id: Some(id),
         };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         let status = response.status.unwrap_or_default();
 
         if id == 0 || !status.recoveries.iter().any(|recovery| recovery.id == id) {
@@ -221,28 +220,25 @@ impl Client {
     /// [`Self::state_check`] returns a `last` check with at least the returned ID.
     pub async fn start_state_check(&self) -> Result<u64, Error> {
         let request = v1::StartStateCheckRequest {};
-        Ok(self.invoke(Idempotency::Repeatable, request).await?.id)
+        Ok(self.invoke(request).await?.id)
     }
 
     /// Returns the running state check and the last finished one.
     pub async fn state_check(&self) -> Result<v1::GetStateCheckResponse, Error> {
-        self.invoke(Idempotency::Repeatable, v1::GetStateCheckRequest {})
-            .await
+        self.invoke(v1::GetStateCheckRequest {}).await
     }
 
     /// Returns the metrics of the node at the first address, in the OpenMetrics text format.
     pub async fn metrics(&self) -> Result<String, Error> {
         let request = v1::GetMetricsRequest {};
-        let response = self
-            .invoke_first_node(Idempotency::Repeatable, request)
-            .await?;
+        let response = self.invoke_first_node(request).await?;
         Ok(response.text)
     }
 
     /// Transfers leadership from the active node to another node.
     pub async fn step_down(&self) -> Result<(), Error> {
         let request = v1::StepDownRequest {};
-        self.invoke(Idempotency::Once, request).await?;
+        self.invoke(request).await?;
         Ok(())
     }
 }

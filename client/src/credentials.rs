@@ -22,7 +22,7 @@ impl Client {
             role: role.to_owned(),
             request_id: request_id(),
         };
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke_as(Idempotency::Repeatable, request).await
     }
 
     /// Returns the current user and password of a static database role. A rotation can change both.
@@ -35,7 +35,7 @@ impl Client {
             mount: mount.to_owned(),
             role: role.to_owned(),
         };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         response
             .credential
             .ok_or_else(|| Error::protocol("the server's response has no credential"))
@@ -47,6 +47,6 @@ impl Client {
         mut request: v1::IssueAwsCredentialRequest,
     ) -> Result<v1::IssueAwsCredentialResponse, Error> {
         let idempotency = ensure_request_id(&mut request.request_id);
-        self.invoke(idempotency, request).await
+        self.invoke_as(idempotency, request).await
     }
 }

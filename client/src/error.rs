@@ -67,6 +67,7 @@ struct ErrorInner {
     reason: Option<String>,
     message: String,
     applied: Applied,
+    follows_unknown_outcome: bool,
     metadata: BTreeMap<String, String>,
     address: Option<String>,
     request_id: Option<String>,
@@ -260,8 +261,24 @@ impl Error {
     pub(crate) fn after(mut self, earlier: Option<&Error>) -> Self {
         if earlier.is_some_and(|earlier| earlier.applied() == Applied::Maybe) {
             self.0.applied = Applied::Maybe;
+            self.0.follows_unknown_outcome = true;
         }
         self
+    }
+
+    /// Returns whether an earlier attempt of the call may have been applied. [`Self::applied`] does
+    /// not show that: a first attempt that fails can still spend a use of its token.
+    pub(crate) fn follows_unknown_outcome(&self) -> bool {
+        self.0.follows_unknown_outcome
+    }
+
+    /// Returns whether the server found that no token has the lease. Without `sudo`, it searches only
+    /// the caller's own leases, so a lease that is not found may still be valid.
+    pub fn is_unknown_lease(&self) -> bool {
+        self.reason() == Some("LEASE_NOT_FOUND")
+            && !self
+                .metadata()
+                .contains_key(tenure_proto::ONLY_OWN_LEASES_SEARCHED)
     }
 
     /// Creates the error for an invalid credential. `cause` is why it could not be replaced.
@@ -281,6 +298,7 @@ impl Error {
             reason: None,
             message: message.into(),
             applied,
+            follows_unknown_outcome: false,
             metadata: BTreeMap::new(),
             address: None,
             request_id: None,

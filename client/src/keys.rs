@@ -12,20 +12,19 @@ fn require_status<T>(status: Option<T>) -> Result<T, Error> {
 impl Client {
     /// Adds a barrier key, which encrypts all later writes.
     pub async fn rotate(&self) -> Result<(), Error> {
-        self.invoke(Idempotency::Once, v1::RotateRequest {}).await?;
+        self.invoke(v1::RotateRequest {}).await?;
         Ok(())
     }
 
     /// Returns the status of the current barrier key.
     pub async fn key_status(&self) -> Result<v1::GetKeyStatusResponse, Error> {
-        self.invoke(Idempotency::Repeatable, v1::GetKeyStatusRequest {})
-            .await
+        self.invoke(v1::GetKeyStatusRequest {}).await
     }
 
     /// Returns the settings for automatic key rotation.
     pub async fn rotation_config(&self) -> Result<v1::GetRotationConfigResponse, Error> {
         let request = v1::GetRotationConfigRequest {};
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke(request).await
     }
 
     /// Updates the settings for automatic key rotation. Omitted fields keep their values.
@@ -33,7 +32,7 @@ impl Client {
         &self,
         request: v1::WriteRotationConfigRequest,
     ) -> Result<(), Error> {
-        self.invoke(Idempotency::Repeatable, request).await?;
+        self.invoke_as(Idempotency::Repeatable, request).await?;
         Ok(())
     }
 
@@ -42,7 +41,7 @@ impl Client {
         &self,
         request: v1::StartRekeyRequest,
     ) -> Result<v1::RekeyStatus, Error> {
-        require_status(self.invoke(Idempotency::Once, request).await?.status)
+        require_status(self.invoke(request).await?.status)
     }
 
     /// Returns the progress of a rekey.
@@ -50,7 +49,7 @@ impl Client {
         let request = v1::GetRekeyRequest {
             target: target.into(),
         };
-        require_status(self.invoke(Idempotency::Repeatable, request).await?.status)
+        require_status(self.invoke(request).await?.status)
     }
 
     /// Submits one of the current key shares. The response to the last one contains the new shares.
@@ -66,7 +65,7 @@ impl Client {
             share: share.to_vec(),
             nonce: nonce.to_owned(),
         };
-        self.invoke(Idempotency::Once, request).await
+        self.invoke(request).await
     }
 
     /// Cancels a rekey. The nonce is required if the client has no token.
@@ -75,7 +74,7 @@ impl Client {
             target: target.into(),
             nonce: nonce.to_owned(),
         };
-        self.invoke(Idempotency::Once, request).await?;
+        self.invoke(request).await?;
         Ok(())
     }
 
@@ -87,7 +86,7 @@ impl Client {
         let request = v1::GetRekeyVerificationRequest {
             target: target.into(),
         };
-        require_status(self.invoke(Idempotency::Repeatable, request).await?.status)
+        require_status(self.invoke(request).await?.status)
     }
 
     /// Submits one of the new shares for verification.
@@ -102,7 +101,7 @@ impl Client {
             share: share.to_vec(),
             nonce: nonce.to_owned(),
         };
-        self.invoke(Idempotency::Once, request).await
+        self.invoke(request).await
     }
 
     /// Restarts the verification of the new shares.
@@ -115,7 +114,7 @@ impl Client {
             target: target.into(),
             nonce: nonce.to_owned(),
         };
-        require_status(self.invoke(Idempotency::Once, request).await?.status)
+        require_status(self.invoke(request).await?.status)
     }
 
     /// Returns the encrypted shares that a rekey backed up.
@@ -126,7 +125,7 @@ impl Client {
         let request = v1::GetRekeyBackupRequest {
             target: target.into(),
         };
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke(request).await
     }
 
     /// Deletes the backup of encrypted shares.
@@ -134,7 +133,7 @@ impl Client {
         let request = v1::DeleteRekeyBackupRequest {
             target: target.into(),
         };
-        self.invoke(Idempotency::Repeatable, request).await?;
+        self.invoke_as(Idempotency::Repeatable, request).await?;
         Ok(())
     }
 
@@ -156,13 +155,13 @@ impl Client {
         &self,
         request: v1::StartGenerateRootRequest,
     ) -> Result<v1::StartGenerateRootResponse, Error> {
-        self.invoke(Idempotency::Once, request).await
+        self.invoke(request).await
     }
 
     /// Returns the progress of root token generation.
     pub async fn generate_root_status(&self) -> Result<v1::GenerateRootStatus, Error> {
         let request = v1::GetGenerateRootRequest {};
-        require_status(self.invoke(Idempotency::Repeatable, request).await?.status)
+        require_status(self.invoke(request).await?.status)
     }
 
     /// Submits one of the current key shares. Reaching the threshold generates the root token.
@@ -175,7 +174,7 @@ impl Client {
             share: share.to_vec(),
             nonce: nonce.to_owned(),
         };
-        self.invoke(Idempotency::Once, request).await
+        self.invoke(request).await
     }
 
     /// Cancels root token generation. The nonce is required if the client has no token.
@@ -183,21 +182,21 @@ impl Client {
         let request = v1::CancelGenerateRootRequest {
             nonce: nonce.to_owned(),
         };
-        self.invoke(Idempotency::Once, request).await?;
+        self.invoke(request).await?;
         Ok(())
     }
 
     /// Returns whether recovery unseal is enabled, and the progress of enabling it.
     pub async fn recovery_unseal_status(&self) -> Result<v1::RecoveryUnsealStatus, Error> {
         let request = v1::GetRecoveryUnsealRequest {};
-        require_status(self.invoke(Idempotency::Repeatable, request).await?.status)
+        require_status(self.invoke(request).await?.status)
     }
 
     /// Starts enabling recovery unseal, which lets a quorum of recovery key holders decrypt the
     /// cluster's data without the seal provider.
     pub async fn start_recovery_unseal_setup(&self) -> Result<v1::RecoveryUnsealStatus, Error> {
         let request = v1::StartRecoveryUnsealSetupRequest {};
-        require_status(self.invoke(Idempotency::Once, request).await?.status)
+        require_status(self.invoke(request).await?.status)
     }
 
     /// Submits one recovery key share. Reaching the threshold enables recovery unseal.
@@ -210,20 +209,20 @@ impl Client {
             share: share.to_vec(),
             nonce: nonce.to_owned(),
         };
-        require_status(self.invoke(Idempotency::Once, request).await?.status)
+        require_status(self.invoke(request).await?.status)
     }
 
     /// Cancels the attempt to enable recovery unseal.
     pub async fn cancel_recovery_unseal_setup(&self) -> Result<(), Error> {
         let request = v1::CancelRecoveryUnsealSetupRequest {};
-        self.invoke(Idempotency::Once, request).await?;
+        self.invoke(request).await?;
         Ok(())
     }
 
     /// Disables recovery unseal, which replaces the root key.
     pub async fn disable_recovery_unseal(&self) -> Result<(), Error> {
         let request = v1::DisableRecoveryUnsealRequest {};
-        self.invoke(Idempotency::Once, request).await?;
+        self.invoke(request).await?;
         Ok(())
     }
 }

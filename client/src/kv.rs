@@ -3,11 +3,7 @@
 
 use tenure_proto::v1;
 
-use crate::{
-    call::Client,
-    error::Error,
-    retry::{Idempotency, ensure_request_id},
-};
+use crate::{call::Client, error::Error, retry::ensure_request_id};
 
 impl Client {
     /// Returns the latest version of a kv secret. `path` is relative to `mount`, without `data/`.
@@ -27,7 +23,7 @@ impl Client {
             path: path.to_owned(),
             version,
         };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         response
             .secret
             .ok_or_else(|| Error::protocol("the server's response has no secret"))
@@ -43,7 +39,7 @@ impl Client {
             mount: mount.to_owned(),
             path: path.to_owned(),
         };
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke(request).await
     }
 
     /// Returns a page of the kv secrets in a directory, unsorted.
@@ -51,7 +47,7 @@ impl Client {
         &self,
         request: v1::ListSecretsRequest,
     ) -> Result<v1::ListSecretsResponse, Error> {
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke(request).await
     }
 
     /// Creates or replaces a kv secret. It takes effect once, even if it is retried.
@@ -60,7 +56,7 @@ impl Client {
         mut request: v1::PutSecretRequest,
     ) -> Result<v1::PutSecretResponse, Error> {
         let idempotency = ensure_request_id(&mut request.request_id);
-        self.invoke(idempotency, request).await
+        self.invoke_as(idempotency, request).await
     }
 
     /// Changes some fields of a kv secret. It takes effect once, even if it is retried.
@@ -69,7 +65,7 @@ impl Client {
         mut request: v1::PatchSecretRequest,
     ) -> Result<v1::PatchSecretResponse, Error> {
         let idempotency = ensure_request_id(&mut request.request_id);
-        self.invoke(idempotency, request).await
+        self.invoke_as(idempotency, request).await
     }
 
     /// Deletes a kv secret, or in kv version 2, marks versions as deleted.
@@ -78,7 +74,7 @@ impl Client {
         mut request: v1::DeleteSecretRequest,
     ) -> Result<v1::DeleteSecretResponse, Error> {
         let idempotency = ensure_request_id(&mut request.request_id);
-        self.invoke(idempotency, request).await
+        self.invoke_as(idempotency, request).await
     }
 
     /// Restores deleted versions of a kv secret.
@@ -87,7 +83,7 @@ impl Client {
         mut request: v1::UndeleteSecretRequest,
     ) -> Result<v1::UndeleteSecretResponse, Error> {
         let idempotency = ensure_request_id(&mut request.request_id);
-        self.invoke(idempotency, request).await
+        self.invoke_as(idempotency, request).await
     }
 
     /// Permanently removes versions of a kv secret.
@@ -96,6 +92,6 @@ impl Client {
         mut request: v1::DestroySecretRequest,
     ) -> Result<v1::DestroySecretResponse, Error> {
         let idempotency = ensure_request_id(&mut request.request_id);
-        self.invoke(idempotency, request).await
+        self.invoke_as(idempotency, request).await
     }
 }

@@ -21,7 +21,7 @@ impl Client {
         request: v1::GrantLeaseRequest,
     ) -> Result<v1::GrantLeaseResponse, Error> {
         let idempotency = Idempotency::for_request_id(&request.request_id);
-        self.invoke(idempotency, request).await
+        self.invoke_as(idempotency, request).await
     }
 
     /// Returns a lease. The payload is included if the lease belongs to the client's token.
@@ -29,7 +29,7 @@ impl Client {
         let request = v1::LookupLeaseRequest {
             lease_id: lease_id.to_owned(),
         };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         response
             .lease
             .ok_or_else(|| Error::protocol("the server's response has no lease"))
@@ -41,14 +41,14 @@ impl Client {
         let request = v1::ReadLeasePayloadRequest {
             lease_id: lease_id.to_owned(),
         };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         response
             .lease
             .ok_or_else(|| Error::protocol("the server's response has no lease"))
     }
 
-    /// Renews a lease for `increment` from now, or for its creation TTL if that is `None`. The
-    /// server may grant less; the response has the granted TTL.
+    /// Renews a lease for `increment` from now, or if that is `None`, for the last increment or else its
+    /// creation TTL. The server may grant less; the response has the granted TTL.
     pub async fn renew_lease(
         &self,
         lease_id: &str,
@@ -58,17 +58,25 @@ impl Client {
             lease_id: lease_id.to_owned(),
             increment: increment.map(try_proto_duration).transpose()?,
         };
-        self.invoke(Idempotency::Once, request).await
+        self.invoke_as(Idempotency::Slow, request).await
     }
 
-    /// Revokes a lease.
+    /// Revokes a lease, and waits until an external system has revoked its credential.
+    ///
+    /// # Errors
+    /// Fails with `LEASE_NOT_FOUND` if there is no such lease. After an attempt with an unknown
+    /// outcome, that counts as success if the caller has `sudo`. Otherwise another token may hold
+    /// the lease, and the error is [`Applied::Maybe`](crate::Applied::Maybe).
     pub async fn revoke_lease(&self, lease_id: &str) -> Result<(), Error> {
         let request = v1::RevokeLeaseRequest {
             lease_id: lease_id.to_owned(),
             no_wait: false,
         };
-        self.invoke(Idempotency::Once, request).await?;
-        Ok(())
+
+        match self.invoke_as(Idempotency::Slow, request).await {
+            Err(error) if error.follows_unknown_outcome() && error.is_unknown_lease() => Ok(()),
+            result => result.map(drop),
+        }
     }
 
     /// Revokes the leases under a prefix, in one commit. Without sudo on the path, only the caller's own
@@ -88,7 +96,7 @@ impl Client {
             no_wait: false,
         };
         // A retry would also revoke leases that were granted in between.
-        self.invoke(Idempotency::Once, request).await
+        self.invoke(request).await
     }
 
     /// Returns a page of the leases under a prefix, which may be empty to match all.
@@ -107,7 +115,7 @@ impl Client {
             page_token: page_token.to_owned(),
             ..v1::ListLeasesRequest::default()
         };
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke(request).await
     }
 
     /// Like [`Client::list_leases`], but lists the leases of all tokens whose payloads the client
@@ -125,7 +133,7 @@ impl Client {
             readable: true,
             ..v1::ListLeasesRequest::default()
         };
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke(request).await
     }
 
     /// Revokes the leases under a prefix, even if the external system fails to revoke their
@@ -144,7 +152,7 @@ impl Client {
             force: true,
             no_wait: false,
         };
-        self.invoke(Idempotency::Once, request).await
+        self.invoke(request).await
     }
 
     /// Counts the leases under a prefix, which may be empty to match all. Each page is a separate
@@ -193,7 +201,7 @@ impl Client {
                 by: by.into(),
                 ..v1::CountLeasesRequest::default()
             };
-            let page = self.invoke(Idempotency::Repeatable, request).await?;
+            let page = self.invoke(request).await?;
 
             on_page(page.count);
             count = count.saturating_add(page.count);

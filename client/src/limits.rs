@@ -52,6 +52,12 @@ pub const RENEWAL_RETRY_NEAR_EXPIRY_MS: u64 = 250;
 pub const RENEWAL_CUTOFF_MS: u64 = 2_000;
 /// The minimum time between two renewals of a maintained lease.
 pub const MAINTENANCE_INTERVAL_MS_MIN: u64 = 100;
+/// The maximum number of maintained leases that share a watch. The server accepts as many tokens.
+pub const SHARED_WATCH_LEASES_MAX: usize = 1_000;
+/// The minimum time that a shared watch waits before it reopens. It delivers events meanwhile.
+pub const SHARED_WATCH_REOPEN_MS_MIN: u64 = 250;
+/// How much longer it waits for each of its tokens, which the server must look up again.
+pub const SHARED_WATCH_REOPEN_MS_PER_TOKEN: u64 = 1;
 /// The minimum time between two logins of a session, or two credentials of a handle.
 pub const REPLACEMENT_INTERVAL_MS_MIN: u64 = 1_000;
 /// The backoff after the first failure of a session's or a handle's background call.

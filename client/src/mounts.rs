@@ -13,7 +13,7 @@ impl Client {
     /// only if the request has a `request_id`.
     pub async fn mount(&self, request: v1::MountRequest) -> Result<v1::MountInfo, Error> {
         let idempotency = Idempotency::for_request_id(&request.request_id);
-        let response = self.invoke(idempotency, request).await?;
+        let response = self.invoke_as(idempotency, request).await?;
         require_mount(response.mount)
     }
 
@@ -22,12 +22,12 @@ impl Client {
         let request = v1::UnmountRequest {
             path: path.to_owned(),
         };
-        self.invoke(Idempotency::Once, request).await
+        self.invoke(request).await
     }
 
     /// Updates a mount's settings. Omitted fields keep their values.
     pub async fn tune_mount(&self, request: v1::TuneMountRequest) -> Result<v1::MountInfo, Error> {
-        let response = self.invoke(Idempotency::Once, request).await?;
+        let response = self.invoke(request).await?;
         require_mount(response.mount)
     }
 
@@ -37,14 +37,14 @@ impl Client {
             from: from.to_owned(),
             to: to.to_owned(),
         };
-        let response = self.invoke(Idempotency::Once, request).await?;
+        let response = self.invoke(request).await?;
         require_mount(response.mount)
     }
 
     /// Lists all mounts, sorted by path.
     pub async fn list_mounts(&self) -> Result<Vec<v1::MountInfo>, Error> {
         let request = v1::ListMountsRequest::default();
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         Ok(response.mounts)
     }
 
@@ -53,7 +53,7 @@ impl Client {
         let request = v1::ListMountsRequest {
             listing: v1::MountListing::Auth.into(),
         };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         Ok(response.mounts)
     }
 
@@ -62,7 +62,7 @@ impl Client {
         let request = v1::GetPathHelpRequest {
             path: path.to_owned(),
         };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         Ok(response.text)
     }
 
@@ -72,7 +72,7 @@ impl Client {
             path: path.to_owned(),
             ..v1::GetMountRequest::default()
         };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         require_mount(response.mount)
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tenure_proto::v1;
 
-use crate::{call::Client, error::Error, retry::Idempotency};
+use crate::{call::Client, error::Error};
 
 /// Namespaces per request.
 const PAGE_ROWS: u32 = 500;
@@ -32,7 +32,7 @@ impl Client {
             name: name.to_owned(),
             custom_metadata,
         };
-        let response = self.invoke(Idempotency::Once, request).await?;
+        let response = self.invoke(request).await?;
 
         Ok((require_namespace(response.namespace)?, response.warnings))
     }
@@ -42,14 +42,13 @@ impl Client {
         &self,
         request: v1::PatchNamespaceRequest,
     ) -> Result<v1::NamespaceInfo, Error> {
-        require_namespace(self.invoke(Idempotency::Once, request).await?.namespace)
+        require_namespace(self.invoke(request).await?.namespace)
     }
 
     /// Returns a child namespace, with a warning if its deletion is delayed.
     pub async fn read_namespace(&self, name: &str) -> Result<v1::ReadNamespaceResponse, Error> {
         let name = name.to_owned();
-        self.invoke(Idempotency::Repeatable, v1::ReadNamespaceRequest { name })
-            .await
+        self.invoke(v1::ReadNamespaceRequest { name }).await
     }
 
     /// Lists all child namespaces, sorted by path.
@@ -83,9 +82,7 @@ impl Client {
         let mut request = v1::ScanNamespacesRequest::default();
 
         loop {
-            let page = self
-                .invoke(Idempotency::Repeatable, request.clone())
-                .await?;
+            let page = self.invoke(request.clone()).await?;
             descendants.extend(page.namespaces);
             if page.next_page_token.is_empty() {
                 return Ok(descendants);
@@ -99,8 +96,7 @@ impl Client {
     pub async fn delete_namespace(&self, name: &str) -> Result<v1::DeleteNamespaceResponse, Error> {
         let name = name.to_owned();
         // Not repeatable: a retry could delete a new namespace of the same name.
-        self.invoke(Idempotency::Once, v1::DeleteNamespaceRequest { name })
-            .await
+        self.invoke(v1::DeleteNamespaceRequest { name }).await
     }
 
     async fn collect_namespaces(
@@ -115,9 +111,7 @@ impl Client {
         };
 
         loop {
-            let page = self
-                .invoke(Idempotency::Repeatable, request.clone())
-                .await?;
+            let page = self.invoke(request.clone()).await?;
             all.namespaces.extend(page.namespaces);
             all.has_hidden |= page.has_hidden;
             if page.next_page_token.is_empty() {

@@ -2,7 +2,7 @@
 //! connection can reach another node.
 
 use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
 
@@ -31,6 +31,7 @@ pub(crate) struct Node {
     current: Mutex<(Transport, Instant)>,
     /// When the node last responded, if it ever did.
     responded_at: Mutex<Option<Instant>>,
+    watches: OnceLock<Arc<Node>>,
 }
 
 impl Node {
@@ -42,7 +43,19 @@ impl Node {
             runtime: Handle::current(),
             endpoints,
             responded_at: Mutex::new(None),
+            watches: OnceLock::new(),
         }
+    }
+
+    /// Returns the same address with a second connection. Servers and proxies limit the streams of a
+    /// connection, and a watch holds its stream for good.
+    pub(crate) fn for_watches(&self) -> Arc<Node> {
+        let watches = self.watches.get_or_init(|| {
+            let _in_runtime = self.runtime.enter();
+            Arc::new(Self::new(self.address.clone(), self.endpoints.clone()))
+        });
+
+        Arc::clone(watches)
     }
 
     pub(crate) fn transport(&self) -> Transport {

@@ -2,7 +2,6 @@
 
 use tenure_proto::v1::{self, get_capabilities_request::Target};
 
-use crate::retry::Idempotency;
 use crate::{call::Client, error::Error, secret::Secret};
 
 /// The token whose capabilities to check.
@@ -35,7 +34,7 @@ impl Client {
         request: v1::WritePolicyRequest,
     ) -> Result<Vec<String>, Error> {
         // Not repeatable: a retry could overwrite another client's write.
-        let response = self.invoke(Idempotency::Once, request).await?;
+        let response = self.invoke(request).await?;
         Ok(response.warnings)
     }
 
@@ -49,7 +48,7 @@ impl Client {
         let request = v1::ReadPolicyRequest {
             name: name.to_owned(),
         };
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke(request).await
     }
 
     /// Lists all policy names, sorted.
@@ -61,7 +60,7 @@ impl Client {
                 page_size: 0,
                 page_token,
             };
-            let page = self.invoke(Idempotency::Repeatable, request).await?;
+            let page = self.invoke(request).await?;
             names.extend(page.names);
             if page.next_page_token.is_empty() {
                 names.sort();
@@ -76,7 +75,7 @@ impl Client {
         let request = v1::DeletePolicyRequest {
             name: name.to_owned(),
         };
-        self.invoke(Idempotency::Once, request).await?;
+        self.invoke(request).await?;
         Ok(())
     }
 
@@ -114,7 +113,7 @@ impl Client {
             paths: paths.iter().map(|path| (*path).to_owned()).collect(),
             explain,
         };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         Ok(response.paths)
     }
 }

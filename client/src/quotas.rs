@@ -2,7 +2,6 @@
 
 use tenure_proto::v1;
 
-use crate::retry::Idempotency;
 use crate::{call::Client, error::Error};
 
 impl Client {
@@ -13,7 +12,7 @@ impl Client {
 
         let request = v1::WriteRateLimitRequest { limit: Some(limit) };
         // Not repeatable: a retry could overwrite another client's write.
-        self.invoke(Idempotency::Once, request).await?;
+        self.invoke(request).await?;
         Ok(())
     }
 
@@ -22,7 +21,7 @@ impl Client {
         let request = v1::ReadRateLimitRequest {
             name: name.to_owned(),
         };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         response
             .limit
             .ok_or_else(|| Error::protocol("the server's response has no rate limit"))
@@ -37,7 +36,7 @@ impl Client {
                 page_size: 0,
                 page_token,
             };
-            let page = self.invoke(Idempotency::Repeatable, request).await?;
+            let page = self.invoke(request).await?;
             limits.extend(page.limits);
             if page.next_page_token.is_empty() {
                 return Ok(limits);
@@ -51,7 +50,7 @@ impl Client {
         let request = v1::DeleteRateLimitRequest {
             name: name.to_owned(),
         };
-        self.invoke(Idempotency::Once, request).await?;
+        self.invoke(request).await?;
         Ok(())
     }
 
@@ -65,14 +64,14 @@ impl Client {
             rate_limit_exempt_paths: exempt_paths.map(|paths| v1::QuotaPaths { paths }),
             enable_rate_limit_response_headers: headers,
         };
-        self.invoke(Idempotency::Once, request).await?;
+        self.invoke(request).await?;
         Ok(())
     }
 
     /// Returns the settings shared by all rate limits.
     pub async fn read_quota_config(&self) -> Result<v1::ReadQuotaConfigResponse, Error> {
         let request = v1::ReadQuotaConfigRequest {};
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke(request).await
     }
 
     /// Creates or replaces a lease count quota. Returns whether existing leases still have to be
@@ -98,7 +97,7 @@ impl Client {
             .await?;
 
         let request = v1::WriteLeaseCountRequest { quota: Some(quota) };
-        let response = self.invoke(Idempotency::Once, request).await?;
+        let response = self.invoke(request).await?;
         Ok(response.counting)
     }
 
@@ -107,7 +106,7 @@ impl Client {
         let request = v1::ReadLeaseCountRequest {
             name: name.to_owned(),
         };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         response
             .quota
             .ok_or_else(|| Error::protocol("the server's response has no quota"))
@@ -122,7 +121,7 @@ impl Client {
                 page_size: 0,
                 page_token,
             };
-            let page = self.invoke(Idempotency::Repeatable, request).await?;
+            let page = self.invoke(request).await?;
             quotas.extend(page.quotas);
             if page.next_page_token.is_empty() {
                 return Ok(quotas);
@@ -136,7 +135,7 @@ impl Client {
         let request = v1::DeleteLeaseCountRequest {
             name: name.to_owned(),
         };
-        self.invoke(Idempotency::Once, request).await?;
+        self.invoke(request).await?;
         Ok(())
     }
 
@@ -148,7 +147,7 @@ impl Client {
 
         let client = self.in_root_namespace().without_token().without_wrapping();
         let request = v1::CheckNamespaceSupportRequest {};
-        match client.invoke(Idempotency::Repeatable, request).await {
+        match client.invoke(request).await {
             Ok(_) => Ok(()),
             Err(error) => Err(error.in_support_check("the quota setting `inheritable`")),
         }

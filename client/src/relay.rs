@@ -182,10 +182,13 @@ impl Client {
     /// # Errors
     /// Fails in the same cases as [`Self::relay`].
     pub async fn relay_stream(&self, request: Request<Body>) -> Result<Response<Body>, Error> {
-        let client = match namespace_to_check(&request) {
+        let mut client = match namespace_to_check(&request) {
             Ok(namespace) => self.for_relay(namespace, Duration::from_millis(SNAPSHOT_DEADLINE_MS)),
             Err(status) => return Ok(status.into_http()),
         };
+        if request.uri().path().ends_with("/Watch") {
+            client = client.for_watches();
+        }
 
         let (head, body) = request.into_parts();
         let client_timeout = head.headers.get(GRPC_TIMEOUT).cloned();
@@ -230,7 +233,7 @@ impl Client {
             .await;
         if let Err(error) = &result {
             // The next attempt goes to another node.
-            self.fail_over_after(error);
+            client.fail_over_after(error);
         }
 
         result.or_else(|error| match error.support_check_status() {

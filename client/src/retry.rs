@@ -1,11 +1,12 @@
 //! Retry rules and backoff. A write that may have been applied is never resent, unless it has a
-//! request ID.
+//! request ID or repeating it is harmless.
 
 use std::{
     hash::{BuildHasher, Hasher, RandomState},
     time::Duration,
 };
 
+use tenure_proto::Rpc;
 use tonic::Code;
 
 use crate::{
@@ -16,13 +17,24 @@ use crate::{
 /// Whether a call is safe to send twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Idempotency {
-    /// Safe: the call is read-only or has a request ID.
+    /// Safe: the call is idempotent or has a request ID.
     Repeatable,
+    /// Safe, but the call may wait for an external system, so no attempt is cut short.
+    Slow,
     /// Not safe: a second call may have another effect.
     Once,
 }
 
 impl Idempotency {
+    /// Returns what the method's proto file declares.
+    pub(crate) fn for_method<R: Rpc>() -> Self {
+        if R::IS_IDEMPOTENT {
+            Self::Repeatable
+        } else {
+            Self::Once
+        }
+    }
+
     /// Returns the idempotency of a write with this request ID, which may be empty.
     pub(crate) fn for_request_id(request_id: &str) -> Self {
         match request_id {
@@ -34,7 +46,7 @@ impl Idempotency {
 
 /// Returns whether a call may be retried after this error.
 pub(crate) fn may_retry(idempotency: Idempotency, error: &Error) -> bool {
-    let safe = idempotency == Idempotency::Repeatable || error.applied() == Applied::No;
+    let safe = idempotency != Idempotency::Once || error.applied() == Applied::No;
     match error.kind() {
         ErrorKind::Connect => true,
         ErrorKind::Transport | ErrorKind::Deadline => safe,
@@ -48,7 +60,7 @@ pub(crate) fn may_retry(idempotency: Idempotency, error: &Error) -> bool {
             // `Aborted` means that the call conflicted with concurrent writes.
             Code::Unavailable | Code::ResourceExhausted | Code::Aborted => safe,
             // The node ran out of time for this attempt.
-            Code::DeadlineExceeded => idempotency == Idempotency::Repeatable,
+            Code::DeadlineExceeded => idempotency != Idempotency::Once,
             _ => false,
         },
         ErrorKind::Config | ErrorKind::Protocol | ErrorKind::Wrapped | ErrorKind::Expired => false,

@@ -28,7 +28,16 @@ struct GenericRequest {
 }
 
 impl Scope {
-    /// Returns the scope of a generic call.
+    /// Returns the scope of a generic read. Applications use a node's status to check that the
+    /// cluster is available, so status reads fail over.
+    pub(crate) fn for_read(path: &str) -> Self {
+        match path.trim_matches('/') {
+            "sys/init" => Self::Cluster,
+            _ => Self::for_path(path),
+        }
+    }
+
+    /// Returns the scope of a generic write or deletion.
     pub(crate) fn for_path(path: &str) -> Self {
         match path
             .trim_matches('/')
@@ -36,12 +45,8 @@ impl Scope {
             .unwrap_or_default()
         {
             "seal" => Self::Seal,
-            "init" | "unseal" | "seal-status" | "storage/raft/join" | "metrics" | "audit" => {
-                Self::FirstNode
-            }
-            path if path.starts_with("audit/") || path.starts_with("audit-hash/") => {
-                Self::FirstNode
-            }
+            "init" | "unseal" | "storage/raft/join" | "metrics" | "audit" => Self::FirstNode,
+            path if path.starts_with("audit/") => Self::FirstNode,
             _ => Self::Cluster,
         }
     }

@@ -52,7 +52,7 @@ impl Client {
 
     /// Like [`Client::init`], with all options, such as recovery shares for auto-unseal.
     pub async fn init_with(&self, request: v1::InitRequest) -> Result<InitKeys, Error> {
-        let response = self.invoke_first_node(Idempotency::Once, request).await?;
+        let response = self.invoke_first_node(request).await?;
         Ok(InitKeys {
             shares: response.shares.into_iter().map(Zeroizing::new).collect(),
             root_token: Secret::new(response.root_token),
@@ -67,9 +67,7 @@ impl Client {
     /// Returns the node's seal status.
     pub async fn seal_status(&self) -> Result<v1::SealStatus, Error> {
         let request = v1::GetSealStatusRequest {};
-        let response = self
-            .invoke_first_node(Idempotency::Repeatable, request)
-            .await?;
+        let response = self.invoke_first_node(request).await?;
         require_status(response.status)
     }
 
@@ -121,7 +119,7 @@ impl Client {
     async fn send_unseal(&self, request: v1::UnsealRequest) -> Result<v1::SealStatus, Error> {
         // Not repeatable: the last share of a wrong set resets the progress, and resending it would
         // start a new attempt.
-        let response = self.invoke_first_node(Idempotency::Once, request).await?;
+        let response = self.invoke_first_node(request).await?;
         require_status(response.status)
     }
 

@@ -19,7 +19,7 @@ impl Client {
             data: data.to_vec(),
             request_id: request_id(),
         };
-        self.invoke_in(Scope::for_path(path), Idempotency::Repeatable, request)
+        self.invoke_in(Scope::for_read(path), Idempotency::Repeatable, request)
             .await
     }
 
@@ -34,7 +34,7 @@ impl Client {
     /// Applies a JSON merge patch to a path. It is retried like [`Client::write`].
     pub async fn patch(&self, request: v1::PatchRequest) -> Result<v1::PatchResponse, Error> {
         let idempotency = Idempotency::for_request_id(&request.request_id);
-        self.invoke(idempotency, request).await
+        self.invoke_as(idempotency, request).await
     }
 
     /// Returns a page of the names under a path, unsorted.
@@ -52,7 +52,7 @@ impl Client {
             page_size,
             page_token: page_token.to_owned(),
         };
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke(request).await
     }
 
     /// Returns a page of the secrets below a path, recursively. Pagination works as in
@@ -68,7 +68,7 @@ impl Client {
             page_size,
             page_token: page_token.to_owned(),
         };
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke(request).await
     }
 
     /// Deletes a path. An attempt that may have been applied is not retried, because that could

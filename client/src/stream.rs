@@ -47,7 +47,7 @@ pub(crate) struct Received<M> {
 impl ResumingStream {
     pub(crate) fn new(client: Client) -> Self {
         Self {
-            client,
+            client: client.for_watches(),
             open: None,
             token: None,
             retries: true,

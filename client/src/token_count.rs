@@ -2,7 +2,7 @@
 
 use tenure_proto::v1;
 
-use crate::{call::Client, error::Error, retry::Idempotency};
+use crate::{call::Client, error::Error};
 
 impl Client {
     /// Returns a page of the counts of valid service tokens. Pass an empty `page_token` for the first
@@ -13,7 +13,7 @@ impl Client {
             page_token: page_token.to_owned(),
             include_child_namespaces: false,
         };
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke(request).await
     }
 
     /// Like [`Client::count_tokens`], and includes the descendant namespaces in which the token may
@@ -27,7 +27,7 @@ impl Client {
             include_child_namespaces: true,
         };
 
-        let page = self.invoke(Idempotency::Repeatable, request).await?;
+        let page = self.invoke(request).await?;
         if !page.includes_child_namespaces {
             return Err(Error::protocol(
                 "the server cannot count descendant namespaces; upgrade it to Tenure 0.7.0 or later",

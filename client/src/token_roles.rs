@@ -8,14 +8,14 @@ impl Client {
     /// Creates or updates a token role. Omitted fields keep their values.
     pub async fn write_token_role(&self, request: v1::WriteTokenRoleRequest) -> Result<(), Error> {
         // Not repeatable: a retry could overwrite another client's write.
-        self.invoke(Idempotency::Once, request).await.map(drop)
+        self.invoke(request).await.map(drop)
     }
 
     /// Returns a token role.
     pub async fn read_token_role(&self, name: &str) -> Result<v1::TokenRole, Error> {
         let name = name.to_owned();
         let request = v1::ReadTokenRoleRequest { name };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         let role = response.role;
         role.ok_or_else(|| Error::protocol("the server's response has no role"))
     }
@@ -24,7 +24,7 @@ impl Client {
     pub async fn delete_token_role(&self, name: &str) -> Result<(), Error> {
         let name = name.to_owned();
         let request = v1::DeleteTokenRoleRequest { name };
-        self.invoke(Idempotency::Once, request).await.map(drop)
+        self.invoke(request).await.map(drop)
     }
 
     /// Lists all token role names, sorted.
@@ -36,7 +36,7 @@ impl Client {
                 page_size: 0,
                 page_token,
             };
-            let page = self.invoke(Idempotency::Repeatable, request).await?;
+            let page = self.invoke(request).await?;
             names.extend(page.names);
             if page.next_page_token.is_empty() {
                 names.sort();
@@ -52,19 +52,19 @@ impl Client {
         &self,
         request: v1::ListAccessorsRequest,
     ) -> Result<v1::ListAccessorsResponse, Error> {
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke(request).await
     }
 
     /// Sets the default and max TTL for tokens that are created or renewed from now on. Omitted
     /// fields keep their values.
     pub async fn tune_tokens(&self, request: v1::TuneTokensRequest) -> Result<(), Error> {
-        self.invoke(Idempotency::Once, request).await.map(drop)
+        self.invoke(request).await.map(drop)
     }
 
     /// Returns the default and max TTL of tokens.
     pub async fn token_tuning(&self) -> Result<v1::GetTokenTuningResponse, Error> {
         let request = v1::GetTokenTuningRequest {};
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke(request).await
     }
 
     /// Returns descriptions of pending token cleanup. Cleanup is automatic, so this changes
@@ -72,7 +72,7 @@ impl Client {
     pub async fn tidy_tokens(&self) -> Result<Vec<String>, Error> {
         let request = v1::TidyTokensRequest {};
         Ok(self
-            .invoke(Idempotency::Repeatable, request)
+            .invoke_as(Idempotency::Repeatable, request)
             .await?
             .warnings)
     }
@@ -81,7 +81,7 @@ impl Client {
     /// nothing.
     pub async fn tidy_leases(&self) -> Result<Vec<String>, Error> {
         let request = v1::TidyLeasesRequest {};
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         Ok(response.warnings)
     }
 }

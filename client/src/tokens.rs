@@ -4,7 +4,12 @@ use std::time::Duration;
 
 use tenure_proto::v1;
 
-use crate::{call::Client, error::Error, retry::Idempotency, secret::Secret};
+use crate::{
+    call::Client,
+    error::{Error, INVALID_TOKEN},
+    retry::Idempotency,
+    secret::Secret,
+};
 
 /// Converts a duration to protobuf, and fails if it is out of range.
 pub(crate) fn try_proto_duration(duration: Duration) -> Result<prost_types::Duration, Error> {
@@ -25,7 +30,7 @@ impl Client {
     /// `request_id`.
     pub async fn create_token(&self, request: v1::CreateTokenRequest) -> Result<v1::Auth, Error> {
         let idempotency = Idempotency::for_request_id(&request.request_id);
-        let response = self.invoke(idempotency, request).await?;
+        let response = self.invoke_as(idempotency, request).await?;
         require_auth(response.auth)
     }
 
@@ -34,14 +39,14 @@ impl Client {
         let request = v1::LookupTokenRequest {
             token: token.expose().to_owned(),
         };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         require_token(response.token)
     }
 
     /// Returns the details of the client's own token.
     pub async fn lookup_self(&self) -> Result<v1::TokenInfo, Error> {
         let request = v1::LookupSelfRequest {};
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         require_token(response.token)
     }
 
@@ -50,12 +55,12 @@ impl Client {
         let request = v1::LookupAccessorRequest {
             accessor: accessor.to_owned(),
         };
-        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let response = self.invoke(request).await?;
         require_token(response.token)
     }
 
-    /// Renews a token for `increment` from now, or for its creation TTL if that is `None`. The
-    /// server may grant less.
+    /// Renews a token for `increment` from now, or if that is `None`, for the last increment or else its
+    /// creation TTL. The server may grant less.
     pub async fn renew_token(
         &self,
         token: &Secret,
@@ -65,7 +70,7 @@ impl Client {
             token: token.expose().to_owned(),
             increment: increment.map(try_proto_duration).transpose()?,
         };
-        let response = self.invoke(Idempotency::Once, request).await?;
+        let response = self.invoke_as(Idempotency::Slow, request).await?;
         require_auth(response.auth)
     }
 
@@ -74,7 +79,7 @@ impl Client {
         let request = v1::RenewSelfRequest {
             increment: increment.map(try_proto_duration).transpose()?,
         };
-        let response = self.invoke(Idempotency::Once, request).await?;
+        let response = self.invoke_as(Idempotency::Slow, request).await?;
         require_auth(response.auth)
     }
 
@@ -88,17 +93,17 @@ impl Client {
             accessor: accessor.to_owned(),
             increment: increment.map(try_proto_duration).transpose()?,
         };
-        let response = self.invoke(Idempotency::Once, request).await?;
+        let response = self.invoke_as(Idempotency::Slow, request).await?;
         require_auth(response.auth)
     }
 
     /// Revokes a token and its descendants. Succeeds even if the token does not exist. Returns the
-    /// server's warnings, such as that no root token is left.
+    /// server's warnings, such as that nothing was revoked, or that no root token is left.
     pub async fn revoke_token(&self, token: &Secret) -> Result<Vec<String>, Error> {
         let request = v1::RevokeTokenRequest {
             token: token.expose().to_owned(),
         };
-        let response = self.invoke(Idempotency::Once, request).await?;
+        let response = self.invoke(request).await?;
         Ok(response.warnings)
     }
 
@@ -106,9 +111,17 @@ impl Client {
     /// [`Client::revoke_token`].
     pub async fn revoke_self(&self) -> Result<Vec<String>, Error> {
         let request = v1::RevokeSelfRequest {};
-        // A retry would be rejected, because its token has been revoked.
-        let response = self.invoke(Idempotency::Once, request).await?;
-        Ok(response.warnings)
+
+        match self.invoke_as(Idempotency::Repeatable, request).await {
+            Ok(response) => Ok(response.warnings),
+            // An earlier attempt has revoked the token.
+            Err(error)
+                if error.reason() == Some(INVALID_TOKEN) && error.follows_unknown_outcome() =>
+            {
+                Ok(Vec::new())
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Revokes all tokens of an entity and their descendants, or returns a page of a dry run.
@@ -121,7 +134,7 @@ impl Client {
         } else {
             Idempotency::Once
         };
-        self.invoke(idempotency, request).await
+        self.invoke_as(idempotency, request).await
     }
 
     /// Revokes a token and orphans its children, which stay valid. Returns warnings like
@@ -130,7 +143,7 @@ impl Client {
         let request = v1::RevokeOrphanRequest {
             token: token.expose().to_owned(),
         };
-        let response = self.invoke(Idempotency::Once, request).await?;
+        let response = self.invoke(request).await?;
         Ok(response.warnings)
     }
 
@@ -140,7 +153,7 @@ impl Client {
         let request = v1::RevokeAccessorRequest {
             accessor: accessor.to_owned(),
         };
-        let response = self.invoke(Idempotency::Once, request).await?;
+        let response = self.invoke(request).await?;
         Ok(response.warnings)
     }
 
@@ -158,6 +171,6 @@ impl Client {
             page_token: page_token.to_owned(),
             ..v1::ListAccessorsRequest::default()
         };
-        self.invoke(Idempotency::Repeatable, request).await
+        self.invoke(request).await
     }
 }

@@ -11,7 +11,7 @@ use prost::{Message, bytes::Bytes};
 use tenure_proto::v1;
 use tonic::{Response, metadata::MetadataMap};
 
-use crate::{call::Client, error::Error, retry::Idempotency, secret::Secret};
+use crate::{call::Client, error::Error, secret::Secret};
 
 /// The request metadata that enables wrapping, with the TTL in seconds.
 const WRAP_TTL: &str = "x-vault-wrap-ttl";
@@ -122,10 +122,8 @@ impl Client {
     /// Wraps a JSON object behind a token that is valid for `ttl`.
     pub async fn wrap_data(&self, ttl: Duration, data: Vec<u8>) -> Result<v1::WrapInfo, Error> {
         let request = v1::WrapRequest { data };
-        self.wrap(ttl, async |client| {
-            client.invoke(Idempotency::Once, request).await
-        })
-        .await
+        self.wrap(ttl, async |client| client.invoke(request).await)
+            .await
     }
 
     /// Returns a wrapping token's details without consuming it.
@@ -133,7 +131,7 @@ impl Client {
         // Authenticating with the wrapping token itself needs no permission.
         let client = self.without_wrapping().with_token(token)?;
         let request = v1::LookupWrappingRequest::default();
-        client.invoke(Idempotency::Repeatable, request).await
+        client.invoke(request).await
     }
 
     /// Unwraps a response, which revokes the wrapping token. An attempt that may have succeeded is

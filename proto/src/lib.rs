@@ -18,6 +18,23 @@ pub const CLUSTER_VERSION: u32 = 9;
 pub const DESCENDANTS_OMITTED: &str =
     "descendant namespaces are not included; repeat the request in each of them";
 
+/// The warning of a token revocation that matched nothing. Its text must not change.
+pub const TOKEN_NOT_MATCHED: &str = "no valid token has this ID, so nothing was revoked";
+
+/// The warning of a prefix revocation that matched nothing. Its text must not change.
+pub const PREFIX_NOT_MATCHED: &str = "no lease is under this prefix, so nothing was revoked";
+
+/// The warning of an HTTP lease revocation that matched nothing. Its text must not change.
+pub const LEASE_NOT_MATCHED: &str = "no lease has this ID, so nothing was revoked";
+
+/// The warnings that change neither a revocation's HTTP status nor the CLI's standard output.
+pub const HEADER_WARNINGS: [&str; 4] = [
+    DESCENDANTS_OMITTED,
+    TOKEN_NOT_MATCHED,
+    PREFIX_NOT_MATCHED,
+    LEASE_NOT_MATCHED,
+];
+
 /// Error metadata key: the prefix starts with a namespace's name, and has no leases in the request's namespace.
 pub const PREFIX_HAS_NO_LEASES: &str = "prefix_has_no_leases";
 
@@ -30,6 +47,9 @@ pub const MFA_REQUIREMENT: &str = "mfa_requirement";
 /// The request header that carries a login's one-time codes, as `<method ID or name>:<code>`.
 pub const MFA_HEADER: &str = "x-vault-mfa";
 
+/// The request header that marks a call as resent after an unknown outcome. Its value is `true`.
+pub const RETRY_HEADER: &str = "x-tenure-retry";
+
 /// A request message, with its RPC method and response type.
 pub trait Rpc: prost::Message + Default + Clone + 'static {
     /// The method path, such as `/tenure.v1.TokenService/CreateToken`.
@@ -37,6 +57,8 @@ pub trait Rpc: prost::Message + Default + Clone + 'static {
     /// The full message name, such as `tenure.v1.CreateTokenRequest`. Empty if the message is not
     /// part of the public API.
     const MESSAGE: &'static str;
+    /// Whether the method's `idempotency_level` declares it safe to repeat.
+    const IS_IDEMPOTENT: bool = false;
     /// The response message. For a streaming RPC, one message of the stream.
     type Answer: prost::Message + Default + 'static;
 

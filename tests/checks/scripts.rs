@@ -18,6 +18,7 @@ macro_rules! scripts {
 scripts! {
     ci_tools: r#"tests/ci/run "$timed""#,
     responses: r#"tests/conformance/responses/run "$tenure""#,
+    restrictions: r#"tests/conformance/restrictions "$tenure""#,
     conformance: r#"tests/conformance/run --tenure "$tenure" --probes tests/conformance/suite"#,
     // Both steps regenerate ui/src/gen, so they cannot overlap.
     console: r#".ci/if-changed '.ci proto ui tests/vectors' .ci/console check && .ci/console test "$tenure" --quick"#,

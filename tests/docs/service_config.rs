@@ -9,7 +9,7 @@ use tenure_client::proto::FILE_DESCRIPTOR_SET;
 use super::WRITE_DOCS_ENV;
 
 /// The methods that act on the node that receives them. A retry would reach another one.
-const NODE_METHODS: [&str; 10] = [
+const NODE_METHODS: [&str; 9] = [
     "Init",
     "GetSealStatus",
     "Unseal",
@@ -19,7 +19,6 @@ const NODE_METHODS: [&str; 10] = [
     "ListAuditDevices",
     "EnableAuditDevice",
     "DisableAuditDevice",
-    "HashAuditInput",
 ];
 
 /// A library uses the first policy that it knows.

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     framework::{
-        backend::Login,
+        backend::{Backend, Login},
         errors::LOGIN_DENIED,
         external_call::{ExternalCall, ExternalCalls, Planning},
         mfa::{MfaCodes, MfaValidation},
@@ -85,15 +85,25 @@ impl Target<'_> {
     }
 
     fn admission_error(&self, error: RequestError) -> RequestError {
-        if error.reason != TokenError::WrongCredentials.reason() {
+        let is_disabled = error.reason == TokenError::EntityDisabled.reason();
+        let cause = if is_disabled {
+            "login with valid credentials denied: the entity is disabled"
+        } else if error.reason == TokenError::WrongCredentials.reason() {
+            "login with valid credentials denied: the client address is not allowed"
+        } else {
             return error;
-        }
+        };
 
         // Only log the cause. Returning it would confirm that the credentials were correct.
-        self.login_error(error).with_cause(
-            "login with valid credentials denied: the client address is not allowed, or the \
-             entity is disabled",
-        )
+        let mut refusal = self
+            .login_error(TokenError::WrongCredentials)
+            .with_cause(cause);
+
+        let backend = self.mount().and_then(Backend::for_mount);
+        if is_disabled && backend.is_some_and(|backend| backend.reports_disabled_entity) {
+            refusal.reason = error.reason;
+        }
+        refusal
     }
 }
 

@@ -62,6 +62,8 @@ pub struct Backend {
     pub logins: Option<LoginSupport>,
     /// Whether users are locked out under their lower-case names, although aliases keep their case.
     pub has_case_insensitive_lockout: bool,
+    /// Whether a disabled entity's login has its own reason, which does not count towards a lockout.
+    pub reports_disabled_entity: bool,
     /// The default of `case_insensitive_aliases` for a new mount.
     pub has_case_insensitive_aliases: bool,
     /// A task that the active node runs on each mount about once a minute, without a caller. It is
@@ -104,6 +106,7 @@ impl Backend {
             no_such_path: NO_SUCH_PATH,
             logins: None,
             has_case_insensitive_lockout: false,
+            reports_disabled_entity: false,
             has_case_insensitive_aliases: false,
             periodic: None,
             credentials: None,
@@ -136,6 +139,13 @@ impl Backend {
     /// Declares that users are locked out under their lower-case names.
     pub const fn with_case_insensitive_lockout(mut self) -> Self {
         self.has_case_insensitive_lockout = true;
+        self
+    }
+
+    /// Declares that a disabled entity's login fails with `ENTITY_DISABLED`. That confirms the
+    /// credentials, so it does not suit passwords.
+    pub const fn reporting_disabled_entity(mut self) -> Self {
+        self.reports_disabled_entity = true;
         self
     }
 

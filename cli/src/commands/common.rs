@@ -106,23 +106,19 @@ impl<'a> Context<'a> {
         Ok(code::OK)
     }
 
-    /// Fails for a list without entries. In JSON and YAML, it first prints the empty object that scripts
-    /// for Vault parse. The `vault` command then prints nothing else.
+    /// Fails for a list without entries. In JSON and YAML, the `vault` command prints only the empty
+    /// object that scripts for Vault parse.
     pub(super) fn empty_list(
         &mut self,
         common: &CommonArgs,
         failure: Failure,
     ) -> Result<u8, Failure> {
-        if common.output.format(self.env)? == Format::Table {
+        if common.output.format(self.env)? == Format::Table || !self.env.is_vault() {
             return Err(failure);
         }
 
         self.console.line("{}")?;
-        if self.env.is_vault() {
-            return Err(failure.without_message());
-        }
-
-        Err(failure)
+        Err(failure.without_message())
     }
 
     /// Returns a client that sends no token.

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     failure::{Failure, code},
     namespace,
-    output::{keys_report, namespace_report, namespaces_report},
+    output::{Format, keys_report, namespace_report, namespaces_report},
 };
 
 const DELETE_HELP: &str = "The namespace must have no children. Its tokens and leases are revoked when the command \
@@ -218,6 +218,11 @@ async fn list(depth: ListDepth, args: ListArgs, context: &mut Context<'_>) -> Re
 
     let output = &args.common.output;
     if found.is_empty() {
+        // Unlike the other lists, this one prints the empty object under both names.
+        if output.format(context.env)? != Format::Table && !context.env.is_vault() {
+            context.console.line("{}")?;
+        }
+
         return context.empty_list(&args.common, Failure::not_found("No namespaces found"));
     }
 

@@ -7,6 +7,7 @@ use tenure_client::{
     Code, Error, Secret,
     proto::{Auth, ReadResponse, WrapInfo, WriteRequest, WriteResponse},
 };
+use tenure_proto::HEADER_WARNINGS;
 
 use super::{
     common::{CommonArgs, Context, new_request_id},
@@ -17,7 +18,10 @@ use crate::{
     env::Env,
     failure::{Failure, code},
     namespace::{descendant, split_built_in},
-    output::{OutputArgs, auth_report, data_report, granted_report, leased_report, wrapped_report},
+    output::{
+        OutputArgs, auth_report, data_report, granted_report, leased_report, print_warnings,
+        wrapped_report,
+    },
 };
 
 /// Flags of `tenure write`.
@@ -159,7 +163,16 @@ pub(super) fn print_write_result(
         && written.wrap_info.is_none();
     if is_empty && common.output.field.is_none() {
         let line = format!("Success! Data written to: {path}");
-        return context.success(common, &line, &written.warnings);
+
+        // Any other warning turns the JSON output into a document.
+        let mut warnings = written.warnings;
+        if warnings
+            .iter()
+            .all(|text| HEADER_WARNINGS.contains(&text.as_str()))
+        {
+            print_warnings(&std::mem::take(&mut warnings), context.console);
+        }
+        return context.success(common, &line, &warnings);
     }
     show(written, request_id, &common.output, context)
 }

@@ -92,6 +92,9 @@ fn lookup_data(token: &proto::TokenInfo) -> Map<String, Value> {
         insert("last_renewal", json!(time(renewed)));
         insert("last_renewal_time", json!(renewed.seconds));
     }
+    if let Some(expires) = &token.ancestor_expire_time {
+        insert("ancestor_expire_time", json!(time(expires)));
+    }
     if token.period.is_some() {
         insert("period", json!(seconds(&token.period)));
     }

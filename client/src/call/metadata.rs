@@ -2,14 +2,19 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_proto::MFA_HEADER;
+use tenure_proto::{MFA_HEADER, RETRY_HEADER};
 use tonic::{
     Status,
     metadata::{MetadataMap, MetadataValue},
 };
 
 use super::{Client, VAULT_REQUEST_HEADER};
-use crate::{error::Error, limits::DEADLINE_MS, secret::Secret, wire::authorization};
+use crate::{
+    error::{Applied, Error},
+    limits::DEADLINE_MS,
+    secret::Secret,
+    wire::authorization,
+};
 
 /// A header that controls whether a node waits for an active node. With "false", the node fails
 /// immediately. With "election", it waits only while it can reach a quorum.
@@ -61,6 +66,13 @@ impl Client {
         let mut metadata = MetadataMap::new();
         self.add_common_metadata(&mut metadata);
         StreamMetadata(self.token(), metadata)
+    }
+}
+
+/// Marks an attempt that follows an unknown outcome. A revocation that finds nothing then does not warn.
+pub(super) fn mark_retry(metadata: &mut MetadataMap, last_failure: Option<&Error>) {
+    if last_failure.is_some_and(|error| error.applied() == Applied::Maybe) {
+        metadata.insert(RETRY_HEADER, MetadataValue::from_static("true"));
     }
 }
 

@@ -120,6 +120,16 @@ async fn a_slow_write_is_sent_once() {
     assert_eq!(write(HUNG).await, (false, vec![10_000]));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_slow_call_is_resent_but_never_cut_short() {
+    let replies = [Reply::NoActiveNode, SLOW];
+
+    assert_eq!(
+        attempts(&client(2), Scope::Cluster, Idempotency::Slow, &replies).await,
+        (true, vec![0, 4_000])
+    );
+}
+
 #[tokio::test]
 async fn two_failures_on_one_node_do_not_rotate_back_to_it() {
     let addresses = ["http://127.0.0.1:1", "http://127.0.0.1:2"];

@@ -2,7 +2,6 @@
 
 use std::{
     fmt,
-    future::pending,
     sync::{Arc, OnceLock},
     time::{Duration, SystemTime},
 };
@@ -10,13 +9,18 @@ use std::{
 use prost_types::Timestamp;
 use tenure_proto::v1;
 use tokio::{
-    sync::broadcast,
-    time::{Instant, sleep},
+    sync::{Notify, broadcast},
+    time::{Instant, sleep, timeout},
 };
 use tonic::Code;
 
 use super::{
-    TokenSource, credential::wait_for_revocation_in, lifetime::Lifetime, task::Task, token::Token,
+    TokenSource,
+    credential::wait_for_revocation_in,
+    lifetime::Lifetime,
+    shared_watch::{Report, Subscription},
+    task::Task,
+    token::Token,
 };
 use crate::{
     call::Client,
@@ -27,7 +31,6 @@ use crate::{
         api::to_std_duration,
         plan::{RenewalOutcome, attempt_timeout},
     },
-    retry::Idempotency,
 };
 
 /// A lease that is renewed in the background. See [`Client::maintain_lease`]. Dropping it stops the
@@ -52,19 +55,33 @@ pub enum LeaseLoss {
     TokenInvalid,
 }
 
+impl fmt::Display for LeaseLoss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Revoked => "the lease was revoked",
+            Self::Expired => "the lease expired",
+            Self::TokenInvalid => "the lease's token has expired or was revoked",
+        })
+    }
+}
+
+impl std::error::Error for LeaseLoss {}
+
 struct State {
     id: String,
     renewable: bool,
     namespace: NamespacePath,
     lifetime: Lifetime,
     owner: Token,
+    /// Notified if the lease may have changed unnoticed.
+    has_gap: Notify,
 }
 
 impl Client {
     /// Keeps a lease of the client's token alive across failovers, until the result is dropped.
     ///
-    /// The lease is revoked with its token, which this method does not renew. Each maintained lease
-    /// has its own watch stream, so use [`Client::renewer`] for more than a few.
+    /// The lease is revoked with its token, which this method does not renew. The maintained leases of
+    /// a client and its copies share one watch stream for every 1,000 leases of a namespace.
     ///
     /// # Errors
     /// Fails if the lease cannot be looked up, or its first renewal fails.
@@ -80,6 +97,14 @@ impl Client {
 
         let started = Instant::now();
         let lease = client.lookup_lease(lease_id).await?;
+
+        // Only the owner receives the payload. A shared watch reports no other token's leases.
+        let subscription = lease.payload.is_some().then(|| {
+            let watcher = client.in_namespace(&self.settings.namespace);
+            let watches = &self.settings.lease_watches;
+            watches.subscribe(watcher, Arc::clone(&secret), &lease.lease_id)
+        });
+
         let state = Arc::new(State {
             id: lease.lease_id,
             renewable: lease.renewable,
@@ -92,6 +117,7 @@ impl Client {
                 invalid_leases: broadcast::Sender::new(1),
                 accessor: lease.owner_accessor,
             },
+            has_gap: Notify::new(),
         });
 
         // A TTL counts from before the first attempt, so a slow call proves little of it.
@@ -101,7 +127,7 @@ impl Client {
         }
 
         Ok(MaintainedLease {
-            task: Task::spawn(Arc::clone(&state).maintain()),
+            task: Task::spawn(Arc::clone(&state).maintain(subscription)),
             state,
             loss: OnceLock::new(),
         })
@@ -134,6 +160,18 @@ impl MaintainedLease {
             self.state.invalid().await;
         }
     }
+
+    /// Runs `work` while the lease is held. If the lease is lost, `work` is dropped, or never started.
+    ///
+    /// # Errors
+    /// Returns why the lease was lost before `work` completed.
+    pub async fn run<F: Future>(&self, work: F) -> Result<F::Output, LeaseLoss> {
+        tokio::select! {
+            biased;
+            loss = self.lost() => Err(loss),
+            output = work => Ok(output),
+        }
+    }
 }
 
 impl fmt::Debug for MaintainedLease {
@@ -145,15 +183,32 @@ impl fmt::Debug for MaintainedLease {
 }
 
 impl State {
-    async fn maintain(self: Arc<Self>) {
+    async fn maintain(self: Arc<Self>, subscription: Option<Subscription>) {
         tokio::select! {
             biased;
             () = self.invalid() => {}
-            () = wait_for_revocation_in(&self.namespace, &self.id, &self.owner) => {}
+            () = self.wait_for_revocation(subscription) => {}
             () = self.keep_confirmed() => {}
         }
 
         self.lifetime.invalidate();
+    }
+
+    /// Returns once the lease is revoked. A lease that the shared watch does not cover gets its own.
+    async fn wait_for_revocation(&self, subscription: Option<Subscription>) {
+        if let Some(mut subscription) = subscription {
+            loop {
+                match subscription.next().await {
+                    Report::Gap => self.has_gap.notify_one(),
+                    Report::Revoked => return,
+                    Report::Rejected => break,
+                }
+            }
+
+            self.has_gap.notify_one();
+        }
+
+        wait_for_revocation_in(&self.namespace, &self.id, &self.owner).await;
     }
 
     /// Confirms the lease after each third of its remaining time, until the server no longer has it.
@@ -162,13 +217,18 @@ impl State {
     async fn keep_confirmed(&self) {
         let mut has_failed = false;
 
-        while let Some(remaining) = self.remaining() {
+        loop {
+            let remaining = self.remaining().unwrap_or(Duration::MAX);
             let delay = if has_failed {
                 (remaining / 16).min(Duration::from_millis(SESSION_RETRY_MS_MAX))
             } else {
                 remaining / 3
             };
-            sleep(delay.max(Duration::from_millis(MAINTENANCE_INTERVAL_MS_MIN))).await;
+
+            // A restore can bring back an earlier expiry time, so a gap calls for a renewal.
+            let interval = Duration::from_millis(MAINTENANCE_INTERVAL_MS_MIN);
+            sleep(interval).await;
+            let _ = timeout(delay.saturating_sub(interval), self.has_gap.notified()).await;
 
             let result = self.confirm(attempt_timeout(self.remaining())).await;
             has_failed = result.is_err();
@@ -180,8 +240,6 @@ impl State {
             }
             tracing::warn!(%error, "failed to renew a lease");
         }
-
-        pending().await
     }
 
     fn remaining(&self) -> Option<Duration> {
@@ -202,7 +260,7 @@ impl State {
                 lease_id: self.id.clone(),
                 increment: None,
             };
-            let lease = client.invoke(Idempotency::Repeatable, request).await?;
+            let lease = client.invoke(request).await?;
             usable_ttl(
                 lease.lease_duration,
                 lease.expire_time,

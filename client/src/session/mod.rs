@@ -12,6 +12,7 @@ mod identity_token;
 mod lifetime;
 mod maintained_lease;
 mod secret;
+mod shared_watch;
 mod task;
 mod token;
 
@@ -22,6 +23,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
+pub(crate) use self::shared_watch::SharedWatches;
 pub use self::{
     auth_method::AuthMethod,
     credential::{AwsCredential, DatabaseCredential},

@@ -33,6 +33,7 @@ use crate::{
 };
 
 /// How to connect to an address with HTTP/1.1.
+#[derive(Clone)]
 pub(crate) struct Http1Endpoint {
     pub(crate) origin: Uri,
     pub(crate) socket: Socket,

@@ -37,6 +37,7 @@ pub(crate) const USER_AGENT: &str = concat!("tenure-client/", env!("CARGO_PKG_VE
 const GRPC: &str = "application/grpc";
 
 /// How to connect to one address.
+#[derive(Clone)]
 pub(crate) struct Endpoints {
     pub(crate) http2: Endpoint,
     pub(crate) http1: Http1Endpoint,

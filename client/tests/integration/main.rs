@@ -12,6 +12,7 @@ mod old_agent;
 mod one_node;
 mod proxy;
 mod relay;
+mod revocations;
 mod slow_server;
 mod versioned_server;
 

@@ -1,4 +1,5 @@
-//! A request to seal a node that is already sealed is sent once, however it is made.
+//! A request to seal a node that is already sealed is sent once, however it is made. Calls that change
+//! nothing fail over.
 
 use tenure_client::{Client, Code, proto};
 
@@ -42,4 +43,30 @@ async fn a_relay_seals_no_second_node() {
     for request in [call(&proto::SealRequest {}), call(&generic())] {
         assert_sent_once(async |client| drop(relay(client, &request, false).await)).await;
     }
+}
+
+#[tokio::test]
+async fn status_reads_and_audit_hashes_fail_over() {
+    let sealed = VersionedServer::start(Protocol::Grpc, Behavior::Current).await;
+    let other = VersionedServer::start(Protocol::Grpc, Behavior::Current).await;
+    let client = || {
+        let error = error_status(Code::Unavailable, "SEALED", Some("no"));
+        sealed.state().failures.push_back(error);
+
+        let builder = crate::builder().addresses([&sealed.url, &other.url]);
+        builder.build().unwrap()
+    };
+
+    for path in ["sys/health", "sys/seal-status", "sys/init"] {
+        client().read(path, b"").await.unwrap();
+    }
+
+    let hash = proto::WriteRequest {
+        path: "sys/audit-hash/file".to_owned(),
+        ..Default::default()
+    };
+    client().write(hash).await.unwrap();
+    client().hash_audit_input("file", "value").await.unwrap();
+
+    assert_eq!(other.state().calls.len(), 5);
 }

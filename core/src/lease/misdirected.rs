@@ -1,11 +1,12 @@
-//! Detects prefixes and lease IDs that include a namespace's path. They match nothing, so the request
-//! would otherwise appear to succeed.
+//! Detects prefixes and lease IDs that match nothing, such as those that include a namespace's path.
+//! The request would otherwise appear to succeed.
 
 use super::{LeaseError, ListLeases, RevokeLease, RevokePrefix, credential::any_under_prefix};
 use crate::{
+    mount::token_mount,
     namespace,
-    state::{Leases, range_of},
-    token::{Action, Context, Permit},
+    state::{Leases, TokenLeases, range_of},
+    token::{Action, Context, Permit, issues_tokens},
     types::{LeaseId, Path},
 };
 
@@ -90,6 +91,37 @@ pub fn prefix_warning(permit: &Permit<'_, RevokePrefix>) -> Result<Option<String
     Ok(None)
 }
 
+/// Returns whether a revocation with `sudo` has nothing to revoke. Any other caller must not learn that.
+///
+/// # Errors
+/// Fails if storage cannot be read.
+pub fn matches_nothing(permit: &Permit<'_, RevokePrefix>) -> Result<bool, LeaseError> {
+    let prefix = permit.action.prefix();
+    if !permit.has_sudo() || has_leases(permit.context, prefix)? {
+        return Ok(false);
+    }
+    if !issues_tokens(prefix) {
+        return Ok(true);
+    }
+
+    // A revocation must not conflict with changes to mounts.
+    let view = permit.context.view.fork();
+    let chain = view.name_chain(prefix.segments());
+    let table = permit.context.cache.mounts.singleton(&view)?;
+
+    // Batch tokens have no leases, so any auth method's path may cover some.
+    let token_store = token_mount(&view)?;
+    let enabled = table.iter().flat_map(|mounts| mounts.iter());
+    let mut paths = enabled.map(|mount| &mount.path).chain([&token_store.path]);
+    let overlaps_auth_method = paths.any(|path| {
+        let path = view.name_chain(path.segments());
+        path.starts_with(&chain) || chain.starts_with(&path)
+    });
+
+    let tokens = view.peek_keys::<TokenLeases>(range_of::<TokenLeases>(chain.as_bytes()), 1)?;
+    Ok(!overlaps_auth_method && tokens.is_empty())
+}
+
 /// Returns the full API path for a prefix that starts with a descendant which the caller may see.
 fn descendant_endpoint<A: Action>(
     permit: &Permit<'_, A>,
@@ -122,14 +154,20 @@ fn descendant_endpoint<A: Action>(
 /// Fails unless the prefix has leases in this namespace. Clients choose the paths of their own leases,
 /// which must remain reachable.
 fn require_leases(context: Context<'_>, prefix: &Path, problem: String) -> Result<(), LeaseError> {
-    let view = context.view;
-    let chain = view.name_chain(prefix.segments());
-    let first = view.peek_keys::<Leases>(range_of::<Leases>(chain.as_bytes()), 1)?;
-    if first.is_empty() && !any_under_prefix(view, &chain)? {
+    if !has_leases(context, prefix)? {
         return Err(LeaseError::MisdirectedPrefix(problem));
     }
 
     Ok(())
+}
+
+/// Returns whether a lease, or an external credential that awaits revocation, is under the prefix.
+fn has_leases(context: Context<'_>, prefix: &Path) -> Result<bool, LeaseError> {
+    let view = context.view;
+    let chain = view.name_chain(prefix.segments());
+    let first = view.peek_keys::<Leases>(range_of::<Leases>(chain.as_bytes()), 1)?;
+
+    Ok(!first.is_empty() || any_under_prefix(view, &chain)?)
 }
 
 fn is_in_namespace_path(context: Context<'_>, name: &str) -> bool {

@@ -40,7 +40,7 @@ pub use irrevocable::{Irrevocable, IrrevocablePage, list_irrevocable};
 pub use list::{CountBy, LeaseCountGroup, LeaseCountPage, LeasePage, count, list, list_children};
 pub use location::select_namespace;
 pub use lookup::lookup;
-pub use misdirected::prefix_warning;
+pub use misdirected::{matches_nothing, prefix_warning};
 pub use moved::moved_mount_warnings;
 pub use payload::payload;
 pub(crate) use payload::{find_payload, is_readable};

@@ -76,9 +76,7 @@ pub(super) fn info<A>(permit: &Permit<'_, A>, id: LeaseId, token: &TokenEntry) -
         renewable: record.renewable,
         issue_time: record.created,
         expire_time: record.expiry.at(),
-        token_expire_time: token
-            .valid_until()
-            .filter(|at| Some(*at) != record.expiry.at()),
+        token_expire_time: token.earlier_ancestor_expiry(),
         last_renewal: record.last_renewal,
         ttl: record.expiry.remaining(permit.context.now),
         creation_ttl: record.creation_ttl,

@@ -1,5 +1,5 @@
 //! Paths that a policy's text names but that never match: one with an unknown template variable, and
-//! the second path of a rule. Vault accepts both, so they are rejected only where they would have
+//! the second path of a rule. Existing policies have both, so they are rejected only where they would have
 //! restricted access. Stored policies are not checked again, so that they keep loading; in them, a
 //! rule with constraints and an unknown variable denies the paths that it could be meant for.
 

@@ -80,7 +80,7 @@ impl RuleSet {
                 let pattern = match rule.path.fill(identity, policy.templates) {
                     Filled::Pattern(pattern) => pattern,
                     Filled::Absent => continue,
-                    // Such a rule is skipped in Vault. With constraints it can no longer be written.
+                    // With constraints, such a rule can no longer be written.
                     Filled::Unknown(_) if !rule.grant.has_restrictions() => continue,
                     Filled::Unmatchable(_) if rule.grant.only_grants() => continue,
                     Filled::Rejected(pattern)

@@ -143,8 +143,7 @@ enum Directive {
         by_name: bool,
         field: Field,
     },
-    /// An unrecognized directive. Vault and OpenBao also accept these at parse time and never fill
-    /// them.
+    /// An unrecognized directive, which is accepted at parse time and never filled.
     Unknown(String),
 }
 

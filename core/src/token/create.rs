@@ -17,7 +17,10 @@ pub(super) use self::effective::{initial_ttl, resolve_token_type};
 
 use super::{
     Context, Create, CreatePath, MissingPrivilege, Permit, Plan, TokenEntry, TokenError, TokenInfo,
-    TokenPrecondition, TokenType, batch, entry::ROOT_PATH, orphans::creators, role_policies,
+    TokenPrecondition, TokenType, batch,
+    entry::{ROOT_PATH, find_by_hash},
+    orphans::creators,
+    role_policies,
     token_lease::key_of_token_lease,
 };
 use crate::{
@@ -433,10 +436,10 @@ pub(crate) fn plan_token(
     // ID is as unlikely to be taken as to be guessed, and its lookup would search every level of
     // the database.
     if is_chosen && view.get::<Tokens>(&hash)?.is_some() {
-        return Err(TokenError::argument(
-            "id",
-            "a token with this ID already exists",
-        ));
+        return Err(match find_by_hash(context, &hash)? {
+            Some(_) => TokenError::argument("id", "a token with this ID already exists"),
+            None => TokenError::CleanupPending,
+        });
     }
 
     let mut txn = Txn::default();

@@ -86,6 +86,12 @@ impl TokenEntry {
             .min()
     }
 
+    /// Returns when the first of the token's ancestors expires, if that is before the token does.
+    pub(crate) fn earlier_ancestor_expiry(&self) -> Option<UnixMillis> {
+        self.valid_until()
+            .filter(|at| Some(*at) != self.record.expiry.at())
+    }
+
     /// Returns when the token's permissions may change although no record does: when the token, an
     /// ancestor or a rule of its policies expires.
     ///

@@ -18,10 +18,19 @@ pub enum TokenError {
     /// indistinguishable.
     #[error("the token is not valid")]
     InvalidToken,
-    /// The login credentials are wrong, or the entity is disabled, or the client's address is not
-    /// allowed. The cases are indistinguishable, so that a correct guess is not confirmed.
+    /// The login credentials are wrong, or the client's address is not allowed. The cases are
+    /// indistinguishable, so that a correct guess is not confirmed.
     #[error("invalid username or password")]
     WrongCredentials,
+    /// The login credentials are correct, but the user's entity is disabled. An auth method whose
+    /// credentials can be guessed must report this as [`Self::WrongCredentials`].
+    #[error("the entity is disabled")]
+    EntityDisabled,
+    /// The record of an invalid token still has the chosen ID.
+    #[error(
+        "id: an expired or revoked token with this ID is still being cleaned up; retry shortly"
+    )]
+    CleanupPending,
     /// The target token does not exist or is no longer valid.
     #[error("no such token")]
     NotFound,
@@ -154,7 +163,7 @@ pub enum ErrorKind {
     ResourceExhausted,
     /// The feature is not implemented.
     Unimplemented,
-    /// An external system is temporarily unavailable.
+    /// The request may succeed later, for example when an external system is reachable again.
     Unavailable,
     /// A read or an encryption failed.
     Storage,
@@ -174,7 +183,10 @@ impl TokenError {
             Self::InvalidToken => ErrorKind::Unauthenticated,
             Self::NotFound | Self::RoleNotFound => ErrorKind::NotFound,
             Self::NotGranted(_) | Self::PermissionDenied(_) => ErrorKind::PermissionDenied,
-            Self::InvalidArgument { .. } | Self::WrongCredentials => ErrorKind::InvalidArgument,
+            Self::InvalidArgument { .. } | Self::WrongCredentials | Self::EntityDisabled => {
+                ErrorKind::InvalidArgument
+            }
+            Self::CleanupPending => ErrorKind::Unavailable,
             Self::FailedPrecondition(_) | Self::VersionTooLow(_) => ErrorKind::FailedPrecondition,
             Self::QuotaExceeded(_) => ErrorKind::ResourceExhausted,
             Self::Read(_) | Self::Seal(_) => ErrorKind::Storage,
@@ -186,6 +198,8 @@ impl TokenError {
         match self {
             Self::InvalidToken => "INVALID_TOKEN",
             Self::WrongCredentials => "WRONG_CREDENTIALS",
+            Self::EntityDisabled => "ENTITY_DISABLED",
+            Self::CleanupPending => "TOKEN_CLEANUP_PENDING",
             Self::NotFound => "TOKEN_NOT_FOUND",
             Self::RoleNotFound => "ROLE_NOT_FOUND",
             Self::NotGranted(denial) if denial.reason == DenyReason::Sudo => "SUDO_REQUIRED",

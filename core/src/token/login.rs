@@ -94,8 +94,7 @@ impl<'a> AdmittedLogin<'a> {
     /// `path`. The plan creates the alias's entity if necessary, and updates its external groups.
     ///
     /// # Errors
-    /// Fails if the entity is disabled or the client's address is outside the bound CIDRs, with an
-    /// error that does not reveal that the credentials were correct.
+    /// Fails if the client's address is outside the bound CIDRs, or the entity is disabled.
     pub fn new(
         context: Context<'a>,
         mount: &'a MountRecord,
@@ -108,8 +107,11 @@ impl<'a> AdmittedLogin<'a> {
         let entity = identity::log_in(context, &mut txn, mount, alias, params, random)?;
         let address_allowed =
             params.login_from_any_address || params.bound_cidrs.allows(context.remote);
-        if entity.record().disabled || !address_allowed {
+        if !address_allowed {
             return Err(TokenError::WrongCredentials);
+        }
+        if entity.record().disabled {
+            return Err(TokenError::EntityDisabled);
         }
 
         let response = Self {

@@ -28,6 +28,8 @@ pub struct TokenInfo {
     pub display_name: DisplayName,
     /// When the token expires.
     pub expiry: Expiry,
+    /// When the first of its ancestors expires, if that is before the token does.
+    pub ancestor_expiry: Option<UnixMillis>,
     /// A hard limit on the token's lifetime, set at creation.
     pub explicit_max_ttl: Option<Ttl>,
     /// When the token was last renewed.
@@ -78,6 +80,7 @@ impl TokenInfo {
             creation_ttl: record.creation_ttl,
             display_name: record.display_name,
             expiry: record.expiry,
+            ancestor_expiry: entry.earlier_ancestor_expiry(),
             explicit_max_ttl: record.explicit_max_ttl,
             last_renewal: record.last_renewal,
             meta: record.meta,

@@ -72,8 +72,12 @@ pub fn revoke(
         None => revoke_if_expiration_paused(permit, &mut txn, target, random)?,
     };
 
-    if !found && matches!(target, TokenTarget::Accessor(_)) {
-        warnings.push("no token has this accessor".to_owned());
+    if !found {
+        let warning = match target {
+            TokenTarget::Accessor(_) => "no token has this accessor",
+            TokenTarget::Id(_) | TokenTarget::Caller => tenure_proto::TOKEN_NOT_MATCHED,
+        };
+        warnings.push(warning.to_owned());
     }
 
     Ok(Plan {

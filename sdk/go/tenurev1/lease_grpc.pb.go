@@ -38,9 +38,14 @@ type LeaseServiceClient interface {
 	// Revokes a lease. Revoking a token's lease revokes the token and its descendants. Fails with
 	// NOT_FOUND, and changes nothing, in the same cases as LookupLease. Requires `update` on
 	// `sys/leases/revoke`.
+	//
+	// The call can be resent after an unknown outcome. LEASE_NOT_FOUND then means that the lease is
+	// revoked, unless the error has the metadata `among_own`: another token may still hold the lease.
 	RevokeLease(ctx context.Context, in *RevokeLeaseRequest, opts ...grpc.CallOption) (*RevokeLeaseResponse, error)
 	// Revokes the caller's leases under a prefix in one commit, or with `sudo`, the leases of all
-	// tokens. Leases granted later are not affected. Succeeds even if there are no leases.
+	// tokens. Leases granted later are not affected. Succeeds even if there are no leases. With
+	// `sudo`, it then warns, unless the prefix overlaps an auth method's path, whose batch tokens have
+	// no leases.
 	//
 	// A prefix that starts with "auth" requires `sudo`. It revokes all tokens issued under that path
 	// so far, including batch tokens, and their descendants.
@@ -276,9 +281,14 @@ type LeaseServiceServer interface {
 	// Revokes a lease. Revoking a token's lease revokes the token and its descendants. Fails with
 	// NOT_FOUND, and changes nothing, in the same cases as LookupLease. Requires `update` on
 	// `sys/leases/revoke`.
+	//
+	// The call can be resent after an unknown outcome. LEASE_NOT_FOUND then means that the lease is
+	// revoked, unless the error has the metadata `among_own`: another token may still hold the lease.
 	RevokeLease(context.Context, *RevokeLeaseRequest) (*RevokeLeaseResponse, error)
 	// Revokes the caller's leases under a prefix in one commit, or with `sudo`, the leases of all
-	// tokens. Leases granted later are not affected. Succeeds even if there are no leases.
+	// tokens. Leases granted later are not affected. Succeeds even if there are no leases. With
+	// `sudo`, it then warns, unless the prefix overlaps an auth method's path, whose batch tokens have
+	// no leases.
 	//
 	// A prefix that starts with "auth" requires `sudo`. It revokes all tokens issued under that path
 	// so far, including batch tokens, and their descendants.

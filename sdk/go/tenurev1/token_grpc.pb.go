@@ -20,10 +20,11 @@ type TokenServiceClient interface {
 	// Creates a token, as a child of the caller's token unless `no_parent` is set. Any node accepts
 	// the call, and the active node executes it.
 	//
-	// Fails with INVALID_ARGUMENT if the chosen `id` is in use, and ALREADY_EXISTS if `request_id`
-	// was used for a different request. Fails with FAILED_PRECONDITION if the role does not exist, or
-	// if the caller cannot have children because it is a use-limited token, a batch token, or at the
-	// maximum tree depth.
+	// Fails with INVALID_ARGUMENT if the chosen `id` is in use, and with UNAVAILABLE and reason
+	// TOKEN_CLEANUP_PENDING if an earlier token with that ID is still being cleaned up. Fails with
+	// ALREADY_EXISTS if `request_id` was used for a different request. Fails with FAILED_PRECONDITION
+	// if the role does not exist, or if the caller cannot have children because it is a use-limited
+	// token, a batch token, or at the maximum tree depth.
 	//
 	// Requires `update` on `auth/token/create`, on `auth/token/create-orphan` with `orphan`, or on
 	// `auth/token/create/<role>` with `role`. Each is a separate permission.
@@ -46,11 +47,12 @@ type TokenServiceClient interface {
 	// RenewToken. Requires `update` on `auth/token/renew-accessor`.
 	RenewAccessor(ctx context.Context, in *RenewAccessorRequest, opts ...grpc.CallOption) (*RenewAccessorResponse, error)
 	// Revokes a token and all its descendants, except orphans, in one commit. Once the call returns,
-	// no node accepts any of them. Succeeds even if the token does not exist. Fails with
+	// no node accepts any of them. Succeeds with a warning if the token does not exist. Fails with
 	// FAILED_PRECONDITION for a batch token. Requires `update` on `auth/token/revoke`.
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
-	// Revokes the caller's token and all its descendants. Requires `update` on
-	// `auth/token/revoke-self`.
+	// Revokes the caller's token and all its descendants. The call can be resent with the same token
+	// after an unknown outcome, and INVALID_TOKEN then means that it has succeeded. Requires `update`
+	// on `auth/token/revoke-self`.
 	RevokeSelf(ctx context.Context, in *RevokeSelfRequest, opts ...grpc.CallOption) (*RevokeSelfResponse, error)
 	// Revokes a token and orphans its children, which stay valid. Fails with NOT_FOUND if the token
 	// is unknown, expired or revoked, and FAILED_PRECONDITION for a batch token. Requires `update`
@@ -306,10 +308,11 @@ type TokenServiceServer interface {
 	// Creates a token, as a child of the caller's token unless `no_parent` is set. Any node accepts
 	// the call, and the active node executes it.
 	//
-	// Fails with INVALID_ARGUMENT if the chosen `id` is in use, and ALREADY_EXISTS if `request_id`
-	// was used for a different request. Fails with FAILED_PRECONDITION if the role does not exist, or
-	// if the caller cannot have children because it is a use-limited token, a batch token, or at the
-	// maximum tree depth.
+	// Fails with INVALID_ARGUMENT if the chosen `id` is in use, and with UNAVAILABLE and reason
+	// TOKEN_CLEANUP_PENDING if an earlier token with that ID is still being cleaned up. Fails with
+	// ALREADY_EXISTS if `request_id` was used for a different request. Fails with FAILED_PRECONDITION
+	// if the role does not exist, or if the caller cannot have children because it is a use-limited
+	// token, a batch token, or at the maximum tree depth.
 	//
 	// Requires `update` on `auth/token/create`, on `auth/token/create-orphan` with `orphan`, or on
 	// `auth/token/create/<role>` with `role`. Each is a separate permission.
@@ -332,11 +335,12 @@ type TokenServiceServer interface {
 	// RenewToken. Requires `update` on `auth/token/renew-accessor`.
 	RenewAccessor(context.Context, *RenewAccessorRequest) (*RenewAccessorResponse, error)
 	// Revokes a token and all its descendants, except orphans, in one commit. Once the call returns,
-	// no node accepts any of them. Succeeds even if the token does not exist. Fails with
+	// no node accepts any of them. Succeeds with a warning if the token does not exist. Fails with
 	// FAILED_PRECONDITION for a batch token. Requires `update` on `auth/token/revoke`.
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
-	// Revokes the caller's token and all its descendants. Requires `update` on
-	// `auth/token/revoke-self`.
+	// Revokes the caller's token and all its descendants. The call can be resent with the same token
+	// after an unknown outcome, and INVALID_TOKEN then means that it has succeeded. Requires `update`
+	// on `auth/token/revoke-self`.
 	RevokeSelf(context.Context, *RevokeSelfRequest) (*RevokeSelfResponse, error)
 	// Revokes a token and orphans its children, which stay valid. Fails with NOT_FOUND if the token
 	// is unknown, expired or revoked, and FAILED_PRECONDITION for a batch token. Requires `update`

@@ -252,6 +252,7 @@ fn forwarded_context(request: &mut ForwardRequest) -> Result<Context, Status> {
     let chain = std::mem::take(&mut request.client_certificates);
     context.client_certificates = (!chain.is_empty()).then(|| chain.into());
     context.mfa_headers = std::mem::take(&mut request.mfa_headers);
+    context.is_retry = request.is_retry;
     context.expected_mount = request.expected_mount.take().map(Into::into);
     if let Some(namespace) = request.namespace.take() {
         context.requested_namespace = RequestedNamespace::from_forwarded(namespace)?;

@@ -227,7 +227,7 @@ fn renew_login(permit: &Permit<'_, Renew>, scope: &Scope<'_>) -> Result<RenewedL
 
 /// Implements a token revocation call.
 macro_rules! revoke {
-    ($($request:ident -> $response:ident: $rule:ident, $action:ident, $target:expr, $build:expr;)*) => {$(
+    ($($request:ident -> $response:ident: $rule:ident, $action:ident, $target:expr;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::Write;
             const IN_NAMESPACES: bool = true;
@@ -252,28 +252,29 @@ macro_rules! revoke {
             fn plan(
                 &self,
                 permit: &Permit<'_, $action>,
-                _scope: &Scope<'_>,
+                scope: &Scope<'_>,
             ) -> Result<Planned<Self::Answer>, Error> {
-                let response: fn(Vec<String>) -> v1::$response = $build;
                 let plan = token::$rule(permit, &mut SystemRandom)?;
-                Ok(Planned::new(plan.txn, response(plan.response.warnings)))
+
+                // An earlier attempt may be the reason that the token is gone.
+                let mut warnings = plan.response.warnings;
+                if scope.is_retry && !plan.response.found {
+                    warnings.clear();
+                }
+
+                Ok(Planned::new(plan.txn, v1::$response { warnings }))
             }
         }
     )*};
 }
 
 revoke! {
-    RevokeTokenRequest -> RevokeTokenResponse:
-        revoke, Revoke, |call| by_id(&call.token),
-        |warnings| v1::RevokeTokenResponse { warnings };
-    RevokeSelfRequest -> RevokeSelfResponse:
-        revoke, Revoke, |_| Ok(TokenTarget::Caller), |warnings| v1::RevokeSelfResponse { warnings };
+    RevokeTokenRequest -> RevokeTokenResponse: revoke, Revoke, |call| by_id(&call.token);
+    RevokeSelfRequest -> RevokeSelfResponse: revoke, Revoke, |_| Ok(TokenTarget::Caller);
     RevokeOrphanRequest -> RevokeOrphanResponse:
-        revoke_orphan, RevokeOrphan, |call| by_id(&call.token),
-        |warnings| v1::RevokeOrphanResponse { warnings };
+        revoke_orphan, RevokeOrphan, |call| by_id(&call.token);
     RevokeAccessorRequest -> RevokeAccessorResponse:
-        revoke, Revoke, |call| by_accessor(&call.accessor),
-        |warnings| v1::RevokeAccessorResponse { warnings };
+        revoke, Revoke, |call| by_accessor(&call.accessor);
 }
 
 pub(super) fn by_id(text: &str) -> Result<TokenTarget, Error> {

@@ -107,6 +107,7 @@ pub(super) fn info(info: TokenInfo) -> v1::TokenInfo {
         issue_time: Some(timestamp(info.creation_time)),
         last_renewal_time: info.last_renewal.map(timestamp),
         expire_time: info.expiry.at().map(timestamp),
+        ancestor_expire_time: info.ancestor_expiry.map(timestamp),
         ttl: info.ttl.map(duration),
         creation_ttl: info.creation_ttl.map(duration),
         explicit_max_ttl: info.explicit_max_ttl.map(duration),

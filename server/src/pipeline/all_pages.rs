@@ -452,6 +452,7 @@ mod tests {
             requested: view.namespace(),
             caller: &caller,
             deadline: Instant::now() + Duration::from_secs(60),
+            is_retry: false,
             external_results: &ExternalCalls::default(),
         });
     }

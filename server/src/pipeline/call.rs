@@ -234,6 +234,8 @@ pub struct Scope<'a> {
     pub caller: &'a CallerToken,
     /// The request's deadline.
     pub deadline: Instant,
+    /// Whether an earlier attempt of this request may have been applied.
+    pub is_retry: bool,
     /// The results of external calls so far.
     pub external_results: &'a ExternalCalls,
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, header::AUTHORIZATION};
+use http::{HeaderMap, HeaderName, HeaderValue, header::AUTHORIZATION};
 use tenure_core::types::{Namespace, TokenId};
 use tenure_edge::listen::{ConnInfo, Deadline, RequestId, WriteTicket};
 use tenure_raft::node::{Node, Quorum};
@@ -26,6 +26,9 @@ use crate::{
 /// "election" to wait only while this node has a quorum.
 static WAIT_FOR_READY: HeaderName = HeaderName::from_static("x-tenure-wait-for-ready");
 static MFA: HeaderName = HeaderName::from_static(tenure_proto::MFA_HEADER);
+static RETRY: HeaderName = HeaderName::from_static(tenure_proto::RETRY_HEADER);
+/// gRPC libraries add this header to the retries of a service config.
+static PREVIOUS_ATTEMPTS: HeaderName = HeaderName::from_static("grpc-previous-rpc-attempts");
 static TOKEN: HeaderName = HeaderName::from_static("x-vault-token");
 
 /// Everything that a request carries besides its message.
@@ -46,6 +49,8 @@ pub struct Context {
     pub client_certificates: Option<Arc<[Bytes]>>,
     /// The values of the `X-Vault-MFA` headers, which only a login reads.
     pub mfa_headers: Vec<Bytes>,
+    /// Whether the client is resending the request, so that an earlier attempt may have been applied.
+    pub is_retry: bool,
     /// The request ID, as it appears in logs.
     pub trace_id: String,
     /// Whether a standby forwarded the request. It is never forwarded a second time.
@@ -118,6 +123,7 @@ impl Context {
             client_certificates: connection
                 .and_then(|connection| connection.client_certificates.clone()),
             mfa_headers: mfa_headers(request.metadata()),
+            is_retry: is_retry(request.metadata().as_ref()),
             trace_id,
             forwarded: false,
             options,
@@ -132,7 +138,8 @@ impl Context {
     }
 
     /// Builds the context of a request that a standby forwarded. The caller sets `wrap`,
-    /// `requested_namespace`, `expected_mount`, `mfa_headers` and `client_certificates` afterwards.
+    /// `requested_namespace`, `expected_mount`, `mfa_headers`, `is_retry` and `client_certificates`
+    /// afterwards.
     ///
     /// # Errors
     /// The token is malformed.
@@ -161,6 +168,7 @@ impl Context {
             remote,
             client_certificates: None,
             mfa_headers: Vec::new(),
+            is_retry: false,
             trace_id,
             forwarded: true,
             options,
@@ -188,6 +196,7 @@ impl Context {
             address: self.address,
             client_certificates: None,
             mfa_headers: Vec::new(),
+            is_retry: false,
             trace_id: self.trace_id.clone(),
             forwarded: false,
             unauthenticated_access: self.unauthenticated_access,
@@ -293,6 +302,14 @@ fn waits_for_active(metadata: &MetadataMap) -> WaitForActive {
         Some(b"election") => WaitForActive::DuringElection,
         _ => WaitForActive::Always,
     }
+}
+
+/// Returns whether the client has marked the request as a retry.
+pub fn is_retry(headers: &HeaderMap) -> bool {
+    headers.get(&RETRY).is_some_and(|value| value == "true")
+        || headers
+            .get(&PREVIOUS_ATTEMPTS)
+            .is_some_and(|count| count != "0")
 }
 
 fn mfa_headers(metadata: &MetadataMap) -> Vec<Bytes> {

@@ -210,6 +210,7 @@ impl Pipeline {
             requested: &selection.requested,
             caller: &caller,
             deadline: context.deadline,
+            is_retry: context.is_retry,
             external_results,
         };
         if caller.is_use_limited() && !is_exempt_from_use_limit(call, &scope) {

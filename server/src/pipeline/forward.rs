@@ -239,6 +239,7 @@ pub fn prepare_forward(
         remote_address: context.remote.clone(),
         client_certificates: context.client_certificates().to_vec(),
         mfa_headers: context.mfa_headers.clone(),
+        is_retry: context.is_retry,
         timeout_ms: timeout_ms(context.deadline, Instant::now()),
         trace_id: context.trace_id.clone(),
         all_pages: context.options.list.all_pages,

@@ -74,7 +74,7 @@ pub use self::{
         Access, Call, Effect, EffectContext, ListOptions, Scope, ShareCharge,
         UnauthenticatedEndpoint, UnauthenticatedScope,
     },
-    context::{CallOptions, Context, token_from_metadata},
+    context::{CallOptions, Context, is_retry, token_from_metadata},
     deferred_response::Generated,
     expected_mount::ExpectedMount,
     external_work::ExternalWork,

@@ -100,6 +100,7 @@ impl Pipeline {
             context: token_context,
             caller: &caller,
             deadline: context.deadline,
+            is_retry: context.is_retry,
             external_results: &external_results,
         };
         selection.check_caller(&scope, || Ok(()))?;

@@ -6,5 +6,6 @@ mod expiration;
 mod lease_payloads;
 mod leases;
 mod races;
+mod revocation_warnings;
 mod vault_behaviour;
 mod wrapping;

@@ -53,6 +53,9 @@ const authenticate: Interceptor = (next) => async (call) => {
       if (!repeatable && !call.stream && applied === "maybe")
         throw new ConnectError(`${error.message}\n${MAYBE_APPLIED}`, Code.Unavailable);
       if (!repeatable || !error.transient || signal.aborted || attempt === MAX_RETRIES) throw cause;
+
+      // A revocation that finds nothing then does not warn.
+      if (applied === "maybe") call.header.set("x-tenure-retry", "true");
       await sleep(backoffMilliseconds(attempt), signal);
     }
   }

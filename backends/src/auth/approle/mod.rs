@@ -58,6 +58,7 @@ pub static BACKEND: Backend = Backend::new(
     reports_groups: false,
     reports_metadata: true,
 })
+.reporting_disabled_entity()
 .with_periodic(secret_id::delete_expired);
 
 const CONFIGURATION: Configuration = Configuration {

@@ -138,6 +138,34 @@ fn failed_logins_lock_role() {
 }
 
 #[test]
+fn a_disabled_entity_neither_locks_the_role_nor_spends_a_secret_id() {
+    let mut cluster = new_cluster(3, json!({}));
+    let secret_id = generate_secret_id(&mut cluster, json!({"num_uses": 2}));
+    let entity = log_in(&mut cluster, &secret_id)
+        .unwrap()
+        .info
+        .entity
+        .unwrap();
+    let entity = format!("identity/entity/id/{entity}");
+
+    cluster.write(&entity, json!({"disabled": true})).unwrap();
+    let wrong = log_in(&mut cluster, "wrong").unwrap_err();
+    assert_eq!(wrong.reason, "WRONG_CREDENTIALS");
+
+    for _ in 0..2 * LOGIN_FAILURES_MAX {
+        let refused = log_in(&mut cluster, &secret_id).unwrap_err();
+        assert_eq!(refused.reason, "ENTITY_DISABLED");
+        assert_eq!(
+            (refused.kind, &refused.message),
+            (wrong.kind, &wrong.message)
+        );
+    }
+
+    cluster.write(&entity, json!({"disabled": false})).unwrap();
+    assert_eq!(reason(log_in(&mut cluster, &secret_id)), "OK");
+}
+
+#[test]
 fn secret_id_uses_and_ttl_are_enforced() {
     let mut cluster = new_cluster(4, json!({"secret_id_num_uses": 3, "secret_id_ttl": "1h"}));
     let before = row_count(&cluster);

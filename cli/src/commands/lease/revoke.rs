@@ -2,7 +2,7 @@
 
 use clap::Args;
 use tenure_client::{Client, Error};
-use tenure_proto::{DESCENDANTS_OMITTED, ONLY_OWN_LEASES_SEARCHED};
+use tenure_proto::DESCENDANTS_OMITTED;
 
 use super::super::common::{Context, trim_slashes};
 use crate::{
@@ -57,7 +57,7 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
 
     if !args.prefix {
         let revoked = progress::wait("Revoking lease", client.revoke_lease(target)).await;
-        if revoked.as_ref().is_err_and(is_unknown_lease) {
+        if revoked.as_ref().is_err_and(Error::is_unknown_lease) {
             context
                 .console
                 .line("Nothing to revoke: the lease does not exist")?;
@@ -81,13 +81,6 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
     }
 
     revoke_prefix(&client, target, args.force, context).await
-}
-
-/// Returns whether no token has the lease. Without `sudo`, the server searches only the caller's
-/// own leases, so the lease may still be valid.
-fn is_unknown_lease(error: &Error) -> bool {
-    error.reason() == Some("LEASE_NOT_FOUND")
-        && !error.metadata().contains_key(ONLY_OWN_LEASES_SEARCHED)
 }
 
 /// Revokes the leases and tokens under the prefix `target`, and prints the outcome.

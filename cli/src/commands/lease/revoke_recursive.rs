@@ -2,6 +2,7 @@
 
 use futures_util::{StreamExt, stream};
 use tenure_client::Client;
+use tenure_proto::PREFIX_NOT_MATCHED;
 
 use super::super::coverage::Coverage;
 use crate::{
@@ -26,6 +27,7 @@ pub(super) async fn run(
 
     let progress = Progress::start("Revoking", Unit::Scan("namespaces"));
     let mut covered = 0;
+    let mut has_matched = false;
     for clients in [&descendants[..], std::slice::from_ref(client)] {
         let mut results = stream::iter(clients)
             .map(async |client| (client, client.revoke_prefix_with_response(prefix).await))
@@ -35,7 +37,12 @@ pub(super) async fn run(
             progress.counter().add_page(1, None);
 
             match result {
-                Ok(response) => {
+                Ok(mut response) => {
+                    // Most namespaces have no such leases, so that is reported only if none has.
+                    let count = response.warnings.len();
+                    response.warnings.retain(|text| text != PREFIX_NOT_MATCHED);
+                    has_matched |= response.warnings.len() == count;
+
                     covered += usize::from(!response.own_leases_only);
                     coverage.add_lease_warnings(
                         client,
@@ -50,6 +57,9 @@ pub(super) async fn run(
     }
     drop(progress);
 
+    if !has_matched && coverage.is_complete() {
+        coverage.warnings.push(PREFIX_NOT_MATCHED.to_owned());
+    }
     print_warnings(&coverage.warnings, console);
     console.line(&if coverage.is_complete() {
         format!("Success! Revoked the leases under the prefix (if any existed) in {covered} namespace(s)")

@@ -137,9 +137,14 @@ fn exit_codes_change_only_under_the_name_vault() {
     server.run("tenure kv put secret/a k=v; tenure kv delete secret/a");
 
     for (arguments, expected) in [
-        ("audit list -format=json", "{}\n2\n{}\n0\n"),
+        ("audit list -format=json", "2\n{}\n0\n"),
         ("audit list", "2\nNo audit devices are enabled.\n2\n"),
-        ("kv list -format=json secret/new", "{}\n2\n{}\n2\n"),
+        ("kv list -format=json secret/new", "2\n{}\n2\n"),
+        ("namespace list -format=json", "{}\n2\n{}\n2\n"),
+        (
+            "write -format=json auth/token/revoke token=none | grep -c Success",
+            "1\n0\n1\n0\n",
+        ),
         ("kv get secret/a >&2", "2\n0\n"),
         ("read -field=data secret/data/a >&2", "2\n1\n"),
         ("kv get -field=k secret/a", "1\n2\n"),

@@ -83,7 +83,7 @@ fn rules_that_cannot_be_filled_are_skipped() {
         "s/{{identity.entity.aliases.auth_k8s_1.metadata.none}}*",
         "s/{{identity.groups.names.others.id}}*",
         "s/{{identity.groups.ids.ops.name}}*",
-        // Vault and OpenBao also accept unknown directives.
+        // Unknown directives are accepted.
         "s/{{identity.entity.nme}}*",
         "s/{{time.now}}*",
         "s/{{}}*",

@@ -248,7 +248,7 @@ fn tokens_of_a_disabled_or_deleted_entity_are_rejected() {
         assert_eq!(reason(rejected), "INVALID_TOKEN");
     }
     let rejected = cluster.log_in(&mount, "ann", params_with_policies(&["p"]));
-    assert_eq!(reason(rejected), "WRONG_CREDENTIALS");
+    assert_eq!(reason(rejected), "ENTITY_DISABLED");
     // An operator can still look up and revoke the entity's tokens.
     let looked_up = cluster
         .lookup(&root, TokenTarget::Id(token.clone()))

@@ -514,8 +514,17 @@ impl Model {
                 );
                 self.push(id, None, created.info.expiry);
             }
-            // The previous token is still valid, or not yet cleaned up.
-            Err(error) => assert_eq!(error.reason(), "INVALID_ARGUMENT"),
+            Err(error) => {
+                let mut nodes = self.nodes.iter().enumerate();
+                let is_taken =
+                    nodes.any(|(n, node)| node.id == id && !node.replaced && self.is_valid(n));
+                let expected = if is_taken {
+                    "INVALID_ARGUMENT"
+                } else {
+                    "TOKEN_CLEANUP_PENDING"
+                };
+                assert_eq!(error.reason(), expected);
+            }
         }
     }
 

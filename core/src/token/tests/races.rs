@@ -220,8 +220,9 @@ fn recreated_token_survives_cleanup_of_its_predecessor() {
     cluster.wait("2h");
     while cluster.expire(64) {}
     let again = cluster.create(&root, request(custom_id(), ttl_request("1h")));
-    assert!(
-        again.is_err(),
+    assert_eq!(
+        reason(again),
+        "TOKEN_CLEANUP_PENDING",
         "the old token's record must keep its ID taken"
     );
     cluster.clean_up(&cluster.barrier.token_hash(&old));

@@ -85,7 +85,7 @@ impl HttpCall for v1::EnableAuditDeviceRequest {
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        Reply::no_content_with_warning_headers(&response.warnings)
+        Reply::no_content().with_warning_headers(response.warnings)
     }
 }
 

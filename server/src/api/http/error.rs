@@ -19,7 +19,7 @@ use crate::error::MOUNT;
 /// | missing, unknown, expired or revoked token | 403, with `permission denied` and `invalid token` |
 /// | permission denied | 403, with `permission denied` and the missing capability |
 /// | lookup of an unknown token | 403 |
-/// | revocation of an unknown lease | 204 |
+/// | revocation of an unknown lease | 204, with a warning in a header |
 /// | the same without sudo, since the lease may be another token's | 403 |
 /// | any other unknown token, accessor, lease or member | 400 |
 /// | no backup of key shares | 400 |
@@ -97,7 +97,7 @@ pub fn needs_redirect(error: &Status) -> bool {
 
 /// Converts an error to a reply with the body `{"errors": [...]}`. As in Vault, a login that waits
 /// for its second factor is a 200 instead.
-pub fn error_reply(error: &Status, pattern: &str) -> Reply {
+pub fn error_reply(error: &Status, pattern: &str, is_retry: bool) -> Reply {
     let info = error.get_details_error_info();
     let reason = reason_of(info.as_ref());
     let metadata = |name| info.as_ref().and_then(|info| info.metadata.get(name));
@@ -117,7 +117,10 @@ pub fn error_reply(error: &Status, pattern: &str) -> Reply {
     };
 
     let message = match status {
-        StatusCode::NO_CONTENT => return Reply::no_content(),
+        StatusCode::NO_CONTENT => {
+            let warning = (!is_retry).then(|| tenure_proto::LEASE_NOT_MATCHED.to_owned());
+            return Reply::no_content().with_warning_headers(Vec::from_iter(warning));
+        }
         // A caller that may look up tokens may learn that one does not exist.
         StatusCode::FORBIDDEN if reason == Reason::TokenNotFound => &text,
         // Do not reveal whether a token was unknown, expired or revoked.
@@ -158,7 +161,7 @@ pub fn error_reply(error: &Status, pattern: &str) -> Reply {
 
 /// Returns the response for an error that occurred before routing.
 pub fn error_response(error: &Status) -> Response<Body> {
-    error_reply(error, "").into_response(None)
+    error_reply(error, "", false).into_response(None)
 }
 
 #[cfg(test)]
@@ -299,7 +302,7 @@ mod tests {
         ];
         for (error, pattern, expected) in rows {
             let description = format!("{error:?}");
-            let reply = error_reply(&Status::from(error), pattern).into_response(None);
+            let reply = error_reply(&Status::from(error), pattern, false).into_response(None);
             assert_eq!(
                 reply.status().as_u16(),
                 expected,

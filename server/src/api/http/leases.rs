@@ -248,7 +248,7 @@ impl HttpCall for v1::RevokePrefixRequest {
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
-        revocation_reply(input).with_warnings(response.warnings)
+        revocation_reply(input).with_revocation_warnings(response.warnings)
     }
 }
 

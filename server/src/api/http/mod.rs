@@ -139,6 +139,7 @@ async fn reject(services: &Services, caller: &HttpCaller, call: Refused) -> Resu
 pub async fn handle_request(services: Arc<Services>, request: Request<Body>) -> Response<Body> {
     let id = request.extensions().get::<RequestId>().copied();
     let is_head = request.method() == Method::HEAD;
+    let is_retry = crate::pipeline::is_retry(request.headers());
     let uri = request.uri().clone();
     let mut pattern = None;
     let reply = match dispatch(Arc::clone(&services), request, &mut pattern).await {
@@ -148,7 +149,7 @@ pub async fn handle_request(services: Arc<Services>, request: Request<Body>) -> 
                 Some(Some(reply)) => reply,
                 _ => {
                     let pattern = pattern.unwrap_or_else(|| pattern_of(uri.path()));
-                    error_reply(&status, leases::current_pattern(pattern))
+                    error_reply(&status, leases::current_pattern(pattern), is_retry)
                 }
             }
         }

@@ -12,7 +12,7 @@ use http::{HeaderValue, StatusCode};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use tenure_edge::listen::Upgrade;
-use tenure_proto::{DESCENDANTS_OMITTED, v1};
+use tenure_proto::{DESCENDANTS_OMITTED, HEADER_WARNINGS, v1};
 use tonic::{Code, body::Body, metadata::MetadataMap};
 use zeroize::Zeroizing;
 
@@ -201,14 +201,26 @@ impl Reply {
         }
     }
 
-    /// Creates a 204 response with warnings, for a route whose clients expect that status.
-    pub fn no_content_with_warning_headers(warnings: &[String]) -> Self {
+    /// Adds warnings as headers, which keeps the status that clients expect. A response that has an
+    /// envelope anyway repeats them there.
+    pub fn with_warning_headers(mut self, warnings: Vec<String>) -> Self {
         let values = warnings.iter().flat_map(HeaderValue::try_from);
+        self.headers
+            .extend(values.map(|value| (WARNING_HEADER, value)));
 
-        Self {
-            headers: values.map(|value| (WARNING_HEADER, value)).collect(),
-            ..Self::no_content()
+        if let Content::Enveloped(envelope) = &mut self.content {
+            envelope.warnings.extend(warnings);
         }
+        self
+    }
+
+    /// Adds a revocation's warnings: the [`HEADER_WARNINGS`] as headers, and the others to the body.
+    pub fn with_revocation_warnings(self, warnings: Vec<String>) -> Self {
+        let (headers, body) = warnings
+            .into_iter()
+            .partition(|warning| HEADER_WARNINGS.contains(&warning.as_str()));
+
+        self.with_warnings(body).with_warning_headers(headers)
     }
 
     /// Returns the warnings that are sent as headers.

@@ -244,7 +244,7 @@ impl HttpCall for v1::RevokeTokenRequest {
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        Reply::no_content_or_warnings(response.warnings)
+        Reply::no_content().with_revocation_warnings(response.warnings)
     }
 }
 

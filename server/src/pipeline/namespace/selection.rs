@@ -191,6 +191,7 @@ impl Context {
                 requested: &selection.requested,
                 caller: &token::identify(context, self.token()?)?,
                 deadline: self.deadline,
+                is_retry: self.is_retry,
                 external_results: &ExternalCalls::default(),
             };
 

@@ -28,12 +28,21 @@ pub(super) async fn call(client: &Client, request: &Value) -> Outcome<Value> {
         }
         "token_lookup" => {
             let info = client.lookup_token(&token).await?;
-            json!({"accessor": info.accessor, "policies": info.policies, "ttl": whole(info.ttl)})
+            json!({
+                "accessor": info.accessor,
+                "policies": info.policies,
+                "ttl": whole(info.ttl),
+                "ancestor_expire_time": info.ancestor_expire_time.map(|time| time.seconds),
+            })
         }
         "token_renew" => {
             json!({"ttl": whole(client.renew_token(&token, increment).await?.lease_duration)})
         }
-        "token_revoke" => client.revoke_token(&token).await.map(|_| json!({}))?,
+        "token_revoke" => json!({"warnings": client.revoke_token(&token).await?}),
+        "token_revoke_accessor" => {
+            json!({"warnings": client.revoke_accessor(&text(request, "accessor")).await?})
+        }
+        "token_revoke_self" => client.revoke_self().await.map(|_| json!({}))?,
         "lease_grant" => {
             let path = text(request, "path");
             let lease = client
@@ -49,6 +58,10 @@ pub(super) async fn call(client: &Client, request: &Value) -> Outcome<Value> {
         "lease_lookup" => {
             let lease = client.lookup_lease(&id).await?;
             json!({"id": lease.lease_id, "ttl": whole(lease.ttl)})
+        }
+        "lease_payload" => {
+            let payload = client.read_lease_payload(&id).await?.payload;
+            json!({"payload": payload.map(String::from_utf8).transpose()?})
         }
         "lease_renew" => {
             json!({"ttl": whole(client.renew_lease(&id, increment).await?.lease_duration)})

@@ -27,6 +27,7 @@ struct Driver {
     secret: Option<Handle<proto::KvSecret>>,
     watch: Option<KvWatch>,
     lease: Option<MaintainedLease>,
+    leases: Vec<MaintainedLease>,
     lease_watch: Option<Watch>,
 }
 
@@ -103,6 +104,17 @@ impl Driver {
                 let message = self.watch.as_mut().ok_or("no watch")?.next().await?;
                 return Ok(json!({"events": Value::from_iter(message.events.iter().map(event))}));
             }
+            _ => return self.execute_lease_operation(&client, request).await,
+        }
+        Ok(json!({}))
+    }
+
+    async fn execute_lease_operation(
+        &mut self,
+        client: &Client,
+        request: &Value,
+    ) -> Outcome<Value> {
+        match text(request, "op").as_str() {
             "lease_maintain" => {
                 self.lease = Some(client.maintain_lease(&text(request, "id")).await?)
             }
@@ -116,7 +128,29 @@ impl Driver {
                 let events = message.events.iter().map(core_services::lease_event);
                 return Ok(json!({"events": Value::from_iter(events)}));
             }
-            _ => return call(&client, request).await,
+            "lease_work" => {
+                let work = tokio::time::sleep(seconds(request, "seconds").ok_or("no seconds")?);
+                let result = self.lease.as_ref().ok_or("no lease")?.run(work).await;
+                return Ok(json!({"cancelled": result.is_err()}));
+            }
+            "lease_maintain_many" => {
+                for lease in request["leases"].as_array().ok_or("no leases")? {
+                    let job = client.with_token(Secret::new(text(lease, "token")))?;
+                    self.leases
+                        .push(job.maintain_lease(&text(lease, "id")).await?);
+                }
+            }
+            "lease_lost_ids" => {
+                let lost = self.leases.iter().filter(|lease| lease.loss().is_some());
+                return Ok(json!({"ids": Value::from_iter(lost.map(MaintainedLease::id))}));
+            }
+            "lease_watch_many" => {
+                for _ in 0..request["count"].as_u64().ok_or("no count")? {
+                    let mut watch = client.watch_leases(&text(request, "prefix"));
+                    tokio::spawn(async move { while watch.next().await.is_ok() {} });
+                }
+            }
+            _ => return call(client, request).await,
         }
         Ok(json!({}))
     }

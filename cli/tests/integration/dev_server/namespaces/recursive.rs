@@ -57,6 +57,21 @@ fn run_partly(server: &DevServer, token: &str, command: &str) -> (String, String
 }
 
 #[test]
+fn a_recursive_revocation_warns_only_if_no_namespace_has_a_lease() {
+    let server = populated_server();
+    server.run("tenure lease grant -ns=shop/eu rare/job");
+
+    for (prefix, expected) in [("rare", 0), ("none", 1)] {
+        let output = server.run(&format!(
+            "tenure lease revoke -prefix -recursive {prefix} 2>&1"
+        ));
+
+        let warnings = output.matches(tenure_proto::PREFIX_NOT_MATCHED).count();
+        assert_eq!(warnings, expected, "{output}");
+    }
+}
+
+#[test]
 fn only_a_namespace_with_children_reports_that_they_are_omitted() {
     let server = populated_server();
     let others = [
