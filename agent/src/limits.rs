@@ -96,6 +96,8 @@ pub const SHUTDOWN_MS_MAX: u64 = 10_000;
 pub const SECRET_FILE_BYTES_MAX: u64 = 64 << 10;
 /// The agent logs in again when the remaining TTL falls to the full TTL divided by this.
 pub const RELOGIN_TTL_DIVISOR: u32 = 3;
+/// The time for which a token must stay valid, so that its login resets the backoff.
+pub const USABLE_TOKEN_MS_MIN: u64 = 1_000;
 /// Delay before the watch on the agent's own token is reopened.
 pub const TOKEN_WATCH_RETRY_MS: u64 = 5_000;
 /// Interval for polling the token's validity, if the agent may not watch it.
@@ -109,6 +111,8 @@ pub const SINK_RETRY_MS_MAX: u64 = 60_000;
 
 /// Maximum cached responses. The least recently used one is evicted first.
 pub const CACHE_ENTRIES_MAX: usize = 50_000;
+/// Maximum granted leases that are remembered as renewed by their clients.
+pub const RELEASED_GRANTS_MAX: std::num::NonZeroUsize = std::num::NonZeroUsize::new(4_096).unwrap();
 /// Maximum total size of cached responses.
 pub const CACHE_BYTES_MAX: usize = 128 << 20;
 /// Interval between sweeps for expired cache entries.

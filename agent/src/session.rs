@@ -62,6 +62,10 @@ impl Relogin {
         self.0.send_replace(LoginState::Failed);
     }
 
+    pub fn is_pending(&self) -> bool {
+        *self.0.borrow() == LoginState::Pending
+    }
+
     /// Waits until a login is pending, or until none is.
     pub async fn wait_until_pending(&self, is_pending: bool) {
         let is_reached = |state: &LoginState| (*state == LoginState::Pending) == is_pending;

@@ -22,15 +22,15 @@ use crate::{
     tenure::Tenure,
 };
 
-/// A path that returns a lease, which the agents cache. Each subpath is a separate lease.
-pub const LEASED_PATH: &str = "/v1/sys/leases/grant/app";
+/// A path that returns a token, which the agents cache. Each query string gets a separate token.
+pub const TOKEN_PATH: &str = "/v1/auth/token/create";
 /// A path without a lease, which the agents proxy on every request.
 pub const UNCACHED_PATH: &str = "/v1/secret/app";
 
 /// The secret that the agents render to a file.
 pub const RENDERED_SECRET: &str = "versioned/data/app";
 
-const POLICY: &str = "path \"sys/leases/grant/*\" { capabilities = [\"update\"] }\n\
+const POLICY: &str = "path \"auth/token/create\" { capabilities = [\"update\"] }\n\
      path \"secret/*\" { capabilities = [\"read\"] }\n\
      path \"versioned/*\" { capabilities = [\"read\"] }\n";
 
@@ -109,16 +109,16 @@ impl Upstream {
         http.json(method, &path, root, body).await
     }
 
-    /// Returns the number of requests that the node has received, or only lease grants if
-    /// `lease_grants_only` is set.
+    /// Returns the number of requests that the node has received, or only token creations if
+    /// `creations_only` is set.
     ///
     /// # Errors
     /// Fails if the node's metrics cannot be read.
-    pub async fn request_count(&self, lease_grants_only: bool) -> Outcome<u64> {
+    pub async fn request_count(&self, creations_only: bool) -> Outcome<u64> {
         let values: MetricValues = metrics::scrape(self.tenure.cluster.node(0)?.metrics).await?;
         let calls = values.iter().filter(|(name, _)| {
             name.starts_with("tenure_requests_total{")
-                && (!lease_grants_only || name.contains("/leases/grant/"))
+                && (!creations_only || name.contains(TOKEN_PATH))
         });
         Ok(calls.map(|(_, value)| value).sum::<f64>() as u64)
     }
@@ -228,19 +228,19 @@ impl Agent {
         HttpClient::connect(self.address).await
     }
 
-    /// Requests a lease at `path` through the agent, and returns its ID.
+    /// Requests a token at `path` through the agent, and returns its accessor.
     ///
     /// # Errors
-    /// Fails if the request is rejected or the response has no lease.
-    pub async fn request_lease(&self, http: &mut HttpClient, path: &str) -> Outcome<String> {
+    /// Fails if the request is rejected or the response has no token.
+    pub async fn request_token(&self, http: &mut HttpClient, path: &str) -> Outcome<String> {
         let body = json!({ "ttl": "10h" });
         let response = http.json(Method::POST, path, "", &body).await?;
-        let id = response["lease_id"].as_str().map(str::to_owned);
-        id.ok_or_else(|| format!("{path}: the response contains no lease ID"))
+        let accessor = response["auth"]["accessor"].as_str().map(str::to_owned);
+        accessor.ok_or_else(|| format!("{path}: the response contains no token"))
     }
 }
 
-/// Returns the body of a lease request.
-pub fn lease_request_body() -> Bytes {
+/// Returns the body of a token request.
+pub fn token_request_body() -> Bytes {
     Bytes::from_static(br#"{"ttl":"10h"}"#)
 }

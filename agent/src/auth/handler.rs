@@ -20,7 +20,9 @@ use super::methods::LoginCredentials;
 use super::rejected::RejectedCredentials;
 use super::resume;
 use super::revocation::wait_until_revoked;
-use crate::limits::{REJECTED_LOGIN_POLL_MS_MAX, RELOGIN_TTL_DIVISOR, UNWRAP_POLL_MS};
+use crate::limits::{
+    REJECTED_LOGIN_POLL_MS_MAX, RELOGIN_TTL_DIVISOR, UNWRAP_POLL_MS, USABLE_TOKEN_MS_MIN,
+};
 use crate::session::{Clients, Relogin, Session, SessionSender};
 use crate::sink::config::SinkConfig;
 use crate::sink::{SinkToken, wrap_info_json};
@@ -83,8 +85,7 @@ impl AuthHandler {
         tracing::info!("starting auth handler");
 
         let min = self.method.min_backoff;
-        let max = self.method.max_backoff;
-        let mut backoff = backoff_between(min, max);
+        let mut backoff = backoff_between(min, self.method.max_backoff);
         let mut previous = None;
         let mut rejected = RejectedCredentials::default();
 
@@ -120,8 +121,9 @@ impl AuthHandler {
                 }
             }
 
-            // Back off if tokens become invalid right after login, as use-limited ones do.
-            if previous.is_some() || started.elapsed() > max {
+            // Back off if tokens become invalid right after login, as use-limited ones can.
+            let was_usable = started.elapsed() >= Duration::from_millis(USABLE_TOKEN_MS_MIN);
+            if previous.is_some() || was_usable {
                 backoff.reset();
             } else {
                 sleep(backoff.next_delay()).await;

@@ -49,7 +49,13 @@ async fn watch(client: &Client, accessor: &str, needs_polling: &Notify) {
             }
             Ok(_) => {}
             Err(error) if error.reason() == Some(INVALID_TOKEN) => return,
-            Err(error) if error.is_transient() || error.is_untrusted_certificate() => {
+            // A standby cannot spend a use, so it rejects a use-limited token's watch. It first
+            // validates the token, which makes each attempt a check that costs no use.
+            Err(error)
+                if error.is_transient()
+                    || error.is_untrusted_certificate()
+                    || error.reason() == Some("USE_LIMITED_TOKEN") =>
+            {
                 if error.is_watch_buffered() {
                     needs_polling.notify_one();
                 }

@@ -15,6 +15,7 @@ mod store;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use lru::LruCache;
 use tenure_client::{Relayed, Secret};
 use tenure_edge::telemetry::Metrics;
 use tokio::sync::broadcast;
@@ -31,7 +32,9 @@ pub use self::single_flight::{
 };
 use self::store::{CachedCredential, Entry, RemovedEntry, Store};
 use crate::lifetimes::Lifetimes;
-use crate::limits::{CACHE_BYTES_MAX, CACHE_ENTRIES_MAX, CACHE_SWEEP_MS, LEASE_EVENTS_MAX};
+use crate::limits::{
+    CACHE_BYTES_MAX, CACHE_ENTRIES_MAX, CACHE_SWEEP_MS, LEASE_EVENTS_MAX, RELEASED_GRANTS_MAX,
+};
 
 /// The cache's log target, which matches Vault Agent's.
 pub const LOG: &str = "tenure_agent::cache::leasecache";
@@ -81,6 +84,8 @@ pub struct CacheableRequest<'a> {
     pub key: Key,
     /// Whether the response may be served again. If not, it is only tracked.
     pub is_reusable: bool,
+    /// Whether it grants a lease. Such a response is only tracked too.
+    pub is_grant: bool,
     /// The namespace of the response's lease or token.
     pub namespace: &'a str,
     /// Its path from the root namespace, in a form that is safe to log.
@@ -99,6 +104,8 @@ pub struct CacheableRequest<'a> {
 pub struct Cache {
     keys: KeyHasher,
     store: Mutex<Store>,
+    /// The keys of the granted leases that their clients most recently began to renew.
+    released: Mutex<LruCache<Key, ()>>,
     /// Coalesces identical concurrent requests.
     pub single_flight: SingleFlight,
     metrics: CacheMetrics,
@@ -115,6 +122,7 @@ impl Cache {
         Ok(Self {
             keys: KeyHasher::new()?,
             store: Mutex::new(Store::new(CACHE_ENTRIES_MAX, CACHE_BYTES_MAX)),
+            released: Mutex::new(LruCache::new(RELEASED_GRANTS_MAX)),
             single_flight: SingleFlight::default(),
             metrics: CacheMetrics::new(metrics),
             lifetimes,
@@ -130,6 +138,10 @@ impl Cache {
 
     fn store(&self) -> MutexGuard<'_, Store> {
         self.store.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn released(&self) -> MutexGuard<'_, LruCache<Key, ()>> {
+        self.released.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the cache key of a request that consists of `parts`.
@@ -167,6 +179,13 @@ impl Cache {
         response: &Relayed,
         info: LeaseInfo,
     ) {
+        // A repeated request ID returns the same lease again.
+        if let Leased::Lease { id } = &info.leased
+            && self.released().contains(&self.lease_key(id))
+        {
+            return;
+        }
+
         let path = request.path;
         let method = request.method;
         let owner = request.token.map(|token| self.keys.for_token(token));
@@ -192,6 +211,7 @@ impl Cache {
         let entry = Entry {
             response: CachedResponse::new(response, info.ttl_location.clone()),
             credential,
+            is_grant: request.is_grant,
             owner,
             namespace: request.namespace.into(),
             path: path.into(),
@@ -207,7 +227,7 @@ impl Cache {
         let is_key_taken = store
             .find(&request.key, now)
             .is_some_and(|first| first.credential != entry.credential);
-        let key = if is_key_taken || !request.is_reusable {
+        let key = if is_key_taken || !request.is_reusable || request.is_grant {
             self.unserved_key(&entry.credential)
         } else {
             request.key
@@ -224,10 +244,26 @@ impl Cache {
     /// Returns a key that matches no request, for an entry that is renewed but never served.
     fn unserved_key(&self, credential: &CachedCredential) -> Key {
         match credential {
-            CachedCredential::Lease(id) => self.request_key(&[b"lease", id.as_bytes()]),
+            CachedCredential::Lease(id) => self.lease_key(id),
             CachedCredential::Token(_, accessor) => {
                 self.request_key(&[b"accessor", accessor.as_bytes()])
             }
+        }
+    }
+
+    fn lease_key(&self, id: &str) -> Key {
+        self.request_key(&[b"lease", id.as_bytes()])
+    }
+
+    /// Stops renewing a lease for good, if it was granted to `token`.
+    pub fn release_grant(&self, id: &str, token: &Secret) {
+        let owner = self.keys.for_token(token);
+        let removed = self.store().remove_grant(id, &owner);
+
+        if let Some(removed) = removed {
+            self.released().put(self.lease_key(id), ());
+            debug!(target: LOG, "the client renews its lease; the agent no longer does");
+            self.finish_eviction(&[removed], "unfollowed");
         }
     }
 
@@ -338,7 +374,7 @@ impl Cache {
 
     /// Stops renewing removed entries, logs them and updates the metrics. `reason` is the metric
     /// label. Subscribers are notified, except for the reasons `room` (evicted for capacity) and
-    /// `unfollowed` (the lease or token could not be tracked).
+    /// `unfollowed` (the lease or token could not be tracked, or its client renews it).
     fn finish_eviction(&self, removed: &[RemovedEntry], reason: &'static str) {
         self.stop_renewing(removed);
         for (key, entry) in removed {

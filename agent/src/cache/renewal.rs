@@ -209,6 +209,7 @@ mod tests {
         let request_info = CacheableRequest {
             key: cache.request_key(&[request.as_bytes()]),
             is_reusable: true,
+            is_grant: false,
             namespace: "",
             path: "/v1/auth/token/create",
             method: "POST",

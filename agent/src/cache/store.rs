@@ -24,6 +24,8 @@ pub struct Entry {
     pub response: CachedResponse,
     /// The lease or token that it contains.
     pub credential: CachedCredential,
+    /// Whether that is a granted lease.
+    pub is_grant: bool,
     /// The token that created it, and whose revocation also revokes it.
     pub owner: Option<TokenHash>,
     /// The namespace of the lease or token.
@@ -242,6 +244,17 @@ impl Store {
     pub fn remove_lease(&mut self, id: &str) -> Vec<RemovedEntry> {
         let key = self.by_lease.get(id).copied();
         key.and_then(|key| self.remove(&key)).into_iter().collect()
+    }
+
+    /// Removes a lease, if it was granted to `owner`.
+    pub fn remove_grant(&mut self, id: &str, owner: &TokenHash) -> Option<RemovedEntry> {
+        let key = self.key_by_lease(id)?;
+        let entry = &self.slots.get(&key)?.entry;
+        if !entry.is_grant || entry.owner != Some(*owner) {
+            return None;
+        }
+
+        self.remove(&key)
     }
 
     /// Returns the token with this accessor.

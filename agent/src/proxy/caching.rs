@@ -156,6 +156,7 @@ impl Proxy {
         let request = CacheableRequest {
             key,
             is_reusable,
+            is_grant: exchange.is_client_grant(),
             namespace: namespace.as_deref().unwrap_or(&exchange.namespace),
             path,
             method,

@@ -39,10 +39,18 @@ pub fn plan(request: &mut Request<Bytes>) -> RequestPlan {
 
     let has_id = headers.contains_key(REQUEST_ID_HEADER);
     let is_cacheable = (is_get || is_write) && paths::is_cacheable(&path);
+    let is_repeatable_write =
+        has_id && paths::takes_request_id(&path) || paths::is_repeatable_revocation(&path);
     RequestPlan {
-        repeatable: is_read || is_write && has_id && paths::takes_request_id(&path),
+        repeatable: is_read || is_write && is_repeatable_write,
         cache_body: is_cacheable.then(|| request.body().clone()),
         is_login: is_write && paths::is_login(&path),
+        is_grant: is_write && paths::is_grant(&path),
+        renewed_leases: if is_write {
+            paths::renewed_leases(&path, request.body())
+        } else {
+            Vec::new()
+        },
         revocation: if is_write {
             paths::revocation(&path, request.body())
         } else if *request.method() == Method::DELETE {

@@ -5,6 +5,7 @@ mod api;
 mod caching;
 pub mod config;
 mod errors;
+mod grants;
 mod grpc;
 mod http;
 mod keys;
@@ -109,6 +110,14 @@ struct Exchange {
     mode: ProxyMode,
     /// The cache keys of the request and of its path, if it is cacheable.
     keys: Option<(Key, Key)>,
+}
+
+impl Exchange {
+    /// Returns whether a client requests a lease of its own. A template's grant is cached, but only
+    /// for the templates, which read it again to learn whether it is still valid.
+    fn is_client_grant(&self) -> bool {
+        self.plan.is_grant && !self.mode.is_internal
+    }
 }
 
 /// A guard that a detached call holds, which limits the number of such calls.
@@ -221,7 +230,8 @@ impl Proxy {
         let method = request.method().clone();
         self.wait_for_session(&request, self.0.default_mode.token)
             .await;
-        self.select_token(&mut request, self.0.default_mode.token, (&path, &method));
+        let caller = self.select_token(&mut request, self.0.default_mode.token, (&path, &method));
+        let request = self.observe_renewals(request, caller.token());
 
         info!(target: PROXY_LOG, path, %method, "forwarding request");
         let client = self.0.clients.borrow().clone();
@@ -317,6 +327,7 @@ impl Proxy {
         };
         if mode.caches {
             exchange.keys = self.cache_keys(&exchange);
+            self.release_renewed_grants(&exchange);
         }
 
         self.resolve(exchange).await
@@ -336,7 +347,13 @@ impl Proxy {
             return self.forward(&exchange).await;
         };
 
-        for _ in 0..SHARED_WAITS_MAX {
+        // A granted lease has one holder.
+        let lookups = if exchange.is_client_grant() {
+            0
+        } else {
+            SHARED_WAITS_MAX
+        };
+        for _ in 0..lookups {
             if let Some(relayed_response) = self.0.cache.find(&key) {
                 debug!(target: cache::LOG, path = exchange.path, "returning cached response");
                 return relayed_response;

@@ -4,6 +4,7 @@
 //! A path can start with a namespace, which the agent cannot tell from a mount. Each rule must
 //! therefore be safe for a secret whose path only resembles `shop/auth/…` or `shop/sys/…`.
 
+use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use tenure_client::Secret;
 use tenure_core::namespace::parse_path;
@@ -57,6 +58,17 @@ pub fn is_cacheable(path: &str) -> bool {
     }
 }
 
+/// Returns whether a write to `path` grants a lease.
+pub fn is_grant(path: &str) -> bool {
+    local(path).starts_with("sys/leases/grant/")
+}
+
+/// Returns whether a write to `path` revokes a token, and is safe to repeat. After a namespace's
+/// name, the path could be a secret's.
+pub fn is_repeatable_revocation(path: &str) -> bool {
+    matches!(path, "auth/token/revoke" | "auth/token/revoke-accessor")
+}
+
 /// Returns whether the cluster deduplicates writes to `path` by request ID.
 pub fn takes_request_id(path: &str) -> bool {
     match local(path).split_once('/') {
@@ -92,20 +104,44 @@ pub fn returns_own_token(path: &str) -> bool {
     )
 }
 
+/// Returns a string field of a body in JSON or in form encoding.
+fn body_field(body: &[u8], name: &str) -> Option<String> {
+    if let Ok(fields) = serde_json::from_slice::<Value>(body) {
+        return Some(fields.get(name)?.as_str()?.to_owned());
+    }
+
+    let mut pairs = str::from_utf8(body).ok()?.split('&');
+    let value = pairs.find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))?;
+    let value = value.replace('+', " ");
+    Some(percent_decode_str(&value).decode_utf8().ok()?.into_owned())
+}
+
+/// Splits a path under `sys/leases/`, or a legacy one directly under `sys/`, into its verb and the rest.
+fn split_lease_verb(path: &str) -> Option<(&str, &str)> {
+    let rest = path
+        .strip_prefix("sys/leases/")
+        .or_else(|| path.strip_prefix("sys/"))?;
+
+    Some(rest.split_once('/').unwrap_or((rest, "")))
+}
+
+/// Returns the IDs of the leases that a write to `path` names for renewal.
+pub fn renewed_leases(path: &str, body: &[u8]) -> Vec<String> {
+    let Some(("renew", in_path)) = split_lease_verb(local(path)) else {
+        return Vec::new();
+    };
+
+    let in_body = body_field(body, "lease_id").unwrap_or_default();
+    let ids = [in_path, in_body.trim()].into_iter();
+    ids.filter(|id| !id.is_empty()).map(str::to_owned).collect()
+}
+
 /// Returns what a write to `path` revokes.
 pub fn revocation(path: &str, body: &[u8]) -> Option<Revocation> {
     let (namespace, path) = split_namespace(path);
-    let field = |name: &str| {
-        let fields: Value = serde_json::from_slice(body).ok()?;
-        Some(fields.get(name)?.as_str()?.to_owned())
-    };
+    let field = |name: &str| body_field(body, name);
 
-    // Also accept the legacy paths directly under `sys/`.
-    let leases = path
-        .strip_prefix("sys/leases/")
-        .or_else(|| path.strip_prefix("sys/"));
-    if let Some(rest) = leases {
-        let (verb, rest) = rest.split_once('/').unwrap_or((rest, ""));
+    if let Some((verb, rest)) = split_lease_verb(path) {
         return match (verb, rest) {
             ("revoke", "") => field("lease_id").map(Revocation::Lease),
             ("revoke", id) => Some(Revocation::Lease(id.to_owned())),

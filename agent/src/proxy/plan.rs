@@ -14,6 +14,10 @@ pub struct RequestPlan {
     pub cache_body: Option<Bytes>,
     /// Whether it is a login, which ignores the request's token.
     pub is_login: bool,
+    /// Whether it grants a lease, which is renewed but never served again.
+    pub is_grant: bool,
+    /// The IDs of the leases that it renews.
+    pub renewed_leases: Vec<String>,
     /// What it revokes.
     pub revocation: Option<Revocation>,
     /// The equivalent HTTP method and path (`/v1/…`) of a gRPC call.

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::Request;
+use http::{Request, StatusCode};
 use tenure_client::{APPLIED_HEADER, INVALID_TOKEN, Relayed};
+use tenure_core::vault_errors;
 use tenure_edge::listen::Deadline;
 use tokio::time::{Instant, timeout_at};
 
@@ -23,7 +24,7 @@ impl Proxy {
         };
 
         let response = self.execute_once(request.clone(), mode).await;
-        if !response.is_denial() || !is_invalid(&session, deadline(&request)).await {
+        if !may_be_invalid(&session, &response) || !is_invalid(&session, deadline(&request)).await {
             return response;
         }
 
@@ -59,10 +60,18 @@ impl Proxy {
             if token == TokenUse::Never || token == TokenUse::IfMissing && has_token {
                 return None;
             }
-            timeout_at(deadline, self.0.relogin.wait_until_pending(false))
-                .await
-                .ok()?;
-            self.0.sessions.borrow().clone()
+
+            loop {
+                timeout_at(deadline, self.0.relogin.wait_until_pending(false))
+                    .await
+                    .ok()?;
+
+                // Another login may have begun, and cleared the session, since the wait ended.
+                let session = self.0.sessions.borrow().clone();
+                if session.is_some() || !self.0.relogin.is_pending() {
+                    return session;
+                }
+            }
         }
     }
 }
@@ -74,12 +83,20 @@ pub(super) fn deadline<T>(request: &Request<T>) -> Instant {
     own.map_or(latest, |own| own.0.min(latest))
 }
 
-/// Looks up the session's token, because HTTP reports an invalid token like a policy's denial.
+/// Returns whether a response is a reason to look up the session's token. After a policy's denial,
+/// that would only spend a use of a use-limited token.
+fn may_be_invalid(session: &Session, response: &Relayed) -> bool {
+    let is_policy_denial = || {
+        response.status == StatusCode::FORBIDDEN
+            && !String::from_utf8_lossy(&response.body).contains(vault_errors::INVALID_TOKEN)
+    };
+
+    response.is_denial() && !(session.is_use_limited && is_policy_denial())
+}
+
+/// Looks up the session's token. A denial does not prove it invalid, because a valid token is
+/// rejected in the same way outside its namespace.
 async fn is_invalid(session: &Session, deadline: Instant) -> bool {
-    // A lookup would spend one of its uses.
-    if session.is_use_limited {
-        return false;
-    }
     let lookup = timeout_at(deadline, session.client.lookup_self()).await;
     matches!(lookup, Ok(Err(error)) if error.reason() == Some(INVALID_TOKEN))
 }

@@ -10,12 +10,13 @@ use super::auth::{APPROLE, setup_approle};
 use super::cache::expect_cache;
 use super::{Agent, wait_for_new_content};
 use crate::http_client::Http;
+use crate::support::fake_iam::{self, CREDENTIALS};
 use crate::{TestResult, run, single_node};
 
 const POLICY: &str = r#"
 path "kv/*" { capabilities = ["read"] }
 path "shop/kv/*" { capabilities = ["read"] }
-path "shop/sys/leases/grant/app" { capabilities = ["create", "update"] }
+path "shop/aws/creds/app" { capabilities = ["read"] }
 "#;
 
 const TEMPLATE: &str = r#"
@@ -105,8 +106,10 @@ fn the_proxy_and_exec_read_the_descendant_and_a_restart_reuses_the_token() {
         let owner = proxy.read("kv/data/app").await?.text("/data/data/v")?;
         ensure!(owner == "shop", "{owner}");
 
+        let mut root = Http::connect(&cluster, 0, cluster.root().expose()).await?;
+        fake_iam::mount(root.in_namespace("shop")).await?;
         for result in ["miss", "hit"] {
-            expect_cache(result, proxy.write("sys/leases/grant/app", json!({"ttl": "1h"})).await?)?;
+            expect_cache(result, proxy.read(CREDENTIALS).await?)?;
         }
         agent.wait_for_log("secret renewed", 1).await?;
 

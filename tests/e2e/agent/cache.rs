@@ -5,13 +5,14 @@ use std::path::PathBuf;
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
-use tenure_client::{Client, Secret, proto};
+use tenure_client::{Client, Secret};
 use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 use tenure_tests::{Scenario, ports};
 
 use super::auth::{APPROLE, setup_approle};
 use super::{Agent, wait_for_new_content};
 use crate::http_client::{Http, HttpResponse};
+use crate::support::fake_iam::{self, CREDENTIALS};
 use crate::{TestResult, run, three_nodes};
 
 const PROXY: &str = r#"
@@ -36,8 +37,13 @@ impl AgentFixture {
     pub async fn new(scenario: &Scenario) -> TestResult<Self> {
         let cluster = three_nodes(scenario).await?;
         let dir = scenario.dir();
-        let role = json!({"token_ttl": "1h", "token_policies": "default,service"});
-        setup_approle(&cluster, dir, role).await?;
+        let role = json!({"token_ttl": "1h", "token_policies": "default,service,aws"});
+        let mut root = setup_approle(&cluster, dir, role).await?;
+
+        let policy = r#"path "aws/creds/*" { capabilities = ["read"] }"#;
+        root.write("sys/policies/acl/aws", json!({"policy": policy})).await?;
+        fake_iam::mount(&mut root).await?;
+
         let tcp_address = ports::free_address();
         let proxy = PROXY.replace("ADDRESS", &tcp_address.to_string());
         let agent = Agent::start(scenario, &cluster, "agent", &format!("{APPROLE}{proxy}"))?;
@@ -64,10 +70,9 @@ fn leased_responses_are_cached() {
     run(async |scenario| {
         let fixture = AgentFixture::new(scenario).await?;
         let root = fixture.cluster.root().expose().to_owned();
-        let (grant, request) = ("sys/leases/grant/app", r#"{"ttl":"50s"}"#);
         let mut http = fixture.http("").await?;
-        let first = expect_cache("miss", http.request("POST", grant, request).await?)?;
-        let again = http.request("POST", grant, request).await?;
+        let first = expect_cache("miss", http.request("GET", CREDENTIALS, "").await?)?;
+        let again = http.request("GET", CREDENTIALS, "").await?;
         ensure!(again.head.contains("age: "), "{again:?}");
         let again = expect_cache("hit", again)?;
         ensure!(
@@ -75,26 +80,26 @@ fn leased_responses_are_cached() {
             "{first} {again}"
         );
         let remaining_ttl = again["lease_duration"].as_i64().unwrap_or_default();
-        ensure!((1..=50).contains(&remaining_ttl), "{again}");
-        let other = expect_cache("miss", http.request("POST", grant, r#"{"ttl":"49s"}"#).await?)?;
+        ensure!((1..=1_800).contains(&remaining_ttl), "{again}");
+        let other = expect_cache("miss", http.read(&format!("{CREDENTIALS}?other")).await?)?;
         ensure!(first["lease_id"] != other["lease_id"], "{other}");
 
         // Identical concurrent requests are coalesced.
         let requests = (0..20).map(|_| async {
             let mut http = fixture.http("").await?;
-            http.request("POST", "sys/leases/grant/many", "{}").await?.must_be(200)
+            http.read(&format!("{CREDENTIALS}?many")).await
         });
         for response in join_all(requests).await {
             response?;
         }
         let client = fixture.cluster.client()?;
-        let created = client.count_leases("many").await?;
-        ensure!(created == 1, "{created} leases");
+        let created = client.count_leases(CREDENTIALS).await?;
+        ensure!(created == 3, "{created} leases for three different requests");
 
         // Requests with a token that the agent does not manage are not cached.
         http.with_token(&root);
         for _ in 0..2 {
-            expect_cache("miss", http.request("POST", grant, request).await?)?;
+            expect_cache("miss", http.request("GET", CREDENTIALS, "").await?)?;
         }
 
         // Revoking through the agent evicts the entry. Revoking a token also evicts the entries
@@ -103,18 +108,18 @@ fn leased_responses_are_cached() {
         let revoked = http.request("PUT", "sys/leases/revoke", &body).await?;
         ensure!(revoked.status < 300, "{revoked:?}");
         http.with_token("");
-        let second = expect_cache("miss", http.request("POST", grant, request).await?)?;
+        let second = expect_cache("miss", http.request("GET", CREDENTIALS, "").await?)?;
         let create = http.request("POST", "auth/token/create", r#"{"ttl":"12m"}"#);
         let child = expect_cache("miss", create.await?)?["auth"]["client_token"].clone();
         let child = child.as_str().unwrap_or_default().to_owned();
         http.with_token(&child);
-        let child_lease = expect_cache("miss", http.request("POST", grant, request).await?)?;
+        let child_lease = expect_cache("miss", http.request("GET", CREDENTIALS, "").await?)?;
         ensure!(child_lease["lease_id"] != second["lease_id"], "two tokens shared a cached lease");
-        expect_cache("hit", http.request("POST", grant, request).await?)?;
+        expect_cache("hit", http.request("GET", CREDENTIALS, "").await?)?;
         let body = json!({ "token": child }).to_string();
         let revoke = http.with_token(&root).request("POST", "auth/token/revoke", &body);
         revoke.await?.must_be(204)?;
-        let gone = http.with_token(&child).request("POST", grant, request).await?;
+        let gone = http.with_token(&child).request("GET", CREDENTIALS, "").await?;
         gone.must_be(403)?;
 
         // A revocation that bypasses the agent also evicts the entry.
@@ -123,37 +128,37 @@ fn leased_responses_are_cached() {
         http.with_token("");
         wait_until("the agent evicts the lease", WAIT_TIMEOUT, async || {
             let mut http = fixture.http("").await?;
-            let now = http.request("POST", grant, request).await?.must_be(200)?.json();
+            let now = http.request("GET", CREDENTIALS, "").await?.must_be(200)?.json();
             ensure!(now["lease_id"] != second["lease_id"], "{now}");
             Ok(())
         })
         .await?;
-        let second = expect_cache("hit", http.request("POST", grant, request).await?)?;
+        let second = expect_cache("hit", http.request("GET", CREDENTIALS, "").await?)?;
 
         // Clear the entry explicitly.
         let clear = json!({"type": "lease", "value": second["lease_id"]}).to_string();
         let cleared = http.with_token("").send("POST", "/agent/v1/cache-clear", "", &clear);
         cleared.await?.must_be(200)?;
-        expect_cache("miss", http.request("POST", grant, request).await?)?;
+        expect_cache("miss", http.request("GET", CREDENTIALS, "").await?)?;
 
         for message in [
-            "cache: received request: path=/v1/sys/leases/grant/app method=POST",
-            "cache: using auto auth token: path=/v1/sys/leases/grant/app method=POST",
-            "cache.leasecache: forwarding request: path=/v1/sys/leases/grant/app method=POST",
-            "cache.apiproxy: forwarding request: path=/v1/sys/leases/grant/app method=POST",
-            "cache.leasecache: processing lease response: path=/v1/sys/leases/grant/app method=POST",
-            "cache.leasecache: storing response into the cache: path=/v1/sys/leases/grant/app method=POST",
-            "cache.leasecache: returning cached response: path=/v1/sys/leases/grant/app",
+            "cache: received request: path=/v1/aws/creds/app method=GET",
+            "cache: using auto auth token: path=/v1/aws/creds/app method=GET",
+            "cache.leasecache: forwarding request: path=/v1/aws/creds/app method=GET",
+            "cache.apiproxy: forwarding request: path=/v1/aws/creds/app method=GET",
+            "cache.leasecache: processing lease response: path=/v1/aws/creds/app method=GET",
+            "cache.leasecache: storing response into the cache: path=/v1/aws/creds/app method=GET",
+            "cache.leasecache: returning cached response: path=/v1/aws/creds/app",
             "cache.leasecache: processing auth response: path=/v1/auth/token/create method=POST",
             "cache.leasecache: setting parent context: path=/v1/auth/token/create method=POST",
             "cache.leasecache: triggered caching eviction from revocation request",
-            "cache.leasecache: received cache-clear request: type=lease namespace= value=app/",
+            "cache.leasecache: received cache-clear request: type=lease namespace= value=aws/creds/app/",
             "cache.leasecache: successfully cleared matching cache entries",
-            "cache.leasecache: context cancelled; stopping renewer: path=/v1/sys/leases/grant/app",
+            "cache.leasecache: context cancelled; stopping renewer: path=/v1/aws/creds/app",
             "cache: auto-auth token is allowed to be used; configuring inmem sink",
             "cache.leasecache: storing auto-auth token into the cache",
-            "cache.leasecache: initiating renewal: path=/v1/sys/leases/grant/app method=POST",
-            "cache.leasecache: secret renewed: path=/v1/sys/leases/grant/app",
+            "cache.leasecache: initiating renewal: path=/v1/aws/creds/app method=GET",
+            "cache.leasecache: secret renewed: path=/v1/aws/creds/app",
         ] {
             fixture.agent.wait_for_log(message, 1).await?;
         }
@@ -175,7 +180,7 @@ fn revoking_an_entity_evicts_its_cached_login_and_lease() {
         let mut root = Http::connect(&fixture.cluster, 0, fixture.cluster.root().expose()).await?;
         root.request("POST", "sys/auth/userpass", r#"{"type":"userpass"}"#).await?.must_be(204)?;
 
-        let user = r#"{"password":"ann-password","token_policies":"service","token_ttl":"1h"}"#;
+        let user = r#"{"password":"ann-password","token_policies":"aws","token_ttl":"1h"}"#;
         root.request("POST", "auth/userpass/users/ann", user).await?.must_be(204)?;
 
         let log_in = async || -> TestResult<HttpResponse> {
@@ -185,15 +190,15 @@ fn revoking_an_entity_evicts_its_cached_login_and_lease() {
         let token = log_in().await?.must_be(200)?.text("/auth/client_token")?;
         expect_cache("hit", log_in().await?)?;
 
-        let grant = async || -> TestResult<HttpResponse> {
+        let issue = async || -> TestResult<HttpResponse> {
             let mut http = fixture.http(&token).await?;
-            http.request("POST", "sys/leases/grant/app", r#"{"ttl":"30m"}"#).await
+            http.request("GET", CREDENTIALS, "").await
         };
-        expect_cache("miss", grant().await?)?;
-        expect_cache("hit", grant().await?)?;
+        expect_cache("miss", issue().await?)?;
+        expect_cache("hit", issue().await?)?;
 
         // The agent renews a new lease once it watches the token. That must precede the revocation.
-        fixture.agent.wait_for_log("secret renewed: path=/v1/sys/leases/grant/app", 1).await?;
+        fixture.agent.wait_for_log("secret renewed: path=/v1/aws/creds/app", 1).await?;
 
         let revocation = r#"{"entity":"ann"}"#;
         root.request("POST", "auth/token/revoke-entity", revocation).await?.must_be(200)?;
@@ -206,7 +211,7 @@ fn revoking_an_entity_evicts_its_cached_login_and_lease() {
         .await?;
 
         wait_until("the agent evicts the lease", WAIT_TIMEOUT, async || {
-            grant().await?.must_be(403).map(drop)
+            issue().await?.must_be(403).map(drop)
         })
         .await?;
 
@@ -240,10 +245,9 @@ fn programs_call_the_cluster_through_the_agent() {
             token_info.id.is_empty() && token_info.path == "auth/approle/login",
             "{token_info:?}"
         );
-        let request = || proto::GrantLeaseRequest { path: "rpc".into(), ..Default::default() };
-        let one = client.grant_lease(request()).await?;
-        let same = client.grant_lease(request()).await?;
-        ensure!(one.lease_id == same.lease_id, "{one:?} {same:?}");
+        let one = client.read(CREDENTIALS, b"").await?.lease_id;
+        let same = client.read(CREDENTIALS, b"").await?.lease_id;
+        ensure!(!one.is_empty() && one == same, "{one} {same}");
         // No form of HTTP token lookup reveals the agent's token either.
         let mut root = Http::connect(&fixture.cluster, 0, fixture.cluster.root().expose()).await?;
         let policy = r#"path "auth/token/lookup" { capabilities = ["update"] }

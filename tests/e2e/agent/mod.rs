@@ -3,10 +3,12 @@
 mod ancestor_login;
 pub mod auth;
 pub mod cache;
+mod grants;
 mod grpc_web;
 mod inject;
 mod mfa;
 mod page;
+mod recovery;
 mod renewal;
 mod template;
 mod tutorial;

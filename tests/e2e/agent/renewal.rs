@@ -13,27 +13,18 @@ use crate::{TestResult, run};
 /// Number of concurrent services.
 const SERVICES: usize = 20;
 
-/// Requests `count` leases with this TTL and returns their IDs. Each response must be a cache hit
-/// or miss, as `cache` specifies.
-async fn request_leases(
-    fixture: &AgentFixture,
-    count: usize,
-    ttl: Duration,
-    cache: &str,
-) -> TestResult<Vec<String>> {
+/// Requests `count` leases with this TTL.
+async fn request_leases(fixture: &AgentFixture, count: usize, ttl: Duration) -> TestResult {
     let request_body = &format!(r#"{{"ttl":{}}}"#, ttl.as_secs());
     let services = (0..SERVICES.min(count)).map(|first| async move {
-        let (mut http, mut ids) = (fixture.http("").await?, Vec::new());
+        let mut http = fixture.http("").await?;
         for number in (first..count).step_by(SERVICES) {
             let path = format!("sys/leases/grant/app/{number}");
-            ids.push(
-                expect_cache(cache, http.request("POST", &path, request_body).await?)?["lease_id"]
-                    .to_string(),
-            );
+            expect_cache("miss", http.request("POST", &path, request_body).await?)?;
         }
-        TestResult::Ok(ids)
+        TestResult::Ok(())
     });
-    Ok(try_join_all(services).await?.concat())
+    try_join_all(services).await.map(drop)
 }
 
 /// Waits for longer than `ttl`, then checks that the cluster still has `count` leases.
@@ -60,7 +51,7 @@ fn leases_survive_failover() {
         };
         let mut fixture = AgentFixture::new(scenario).await?;
         let started = Instant::now();
-        let before = request_leases(&fixture, count, ttl, "miss").await?;
+        request_leases(&fixture, count, ttl).await?;
         scenario.log(format!("granted {count} leases in {:?}", started.elapsed()));
         // Each lease is renewed once at the start. The active node is killed when the second
         // round of renewals begins.
@@ -72,9 +63,7 @@ fn leases_survive_failover() {
         let active = fixture.cluster.wait_active().await?;
         fixture.cluster.node_mut(active)?.kill();
         check_leases_outlive_ttl(&fixture, count, ttl).await?;
-        let after = request_leases(&fixture, count, ttl, "hit").await?;
         scenario.log(format!("all {count} have outlived the active node and their TTL"));
-        ensure!(before == after, "the agent returned different leases");
         Ok(())
     });
 }
@@ -121,7 +110,7 @@ fn leases_are_renewed_when_no_stream_is_available() {
             try_join_all(nodes.map(|node| exhaust_stream_limit(node.client_with_token(&token))))
                 .await?;
         let ttl = Duration::from_secs(9);
-        request_leases(&fixture, 3, ttl, "miss").await?;
+        request_leases(&fixture, 3, ttl).await?;
         check_leases_outlive_ttl(&fixture, 3, ttl).await?;
         fixture.cluster.node(0)?.ensure_accepts(&child).await?;
         Ok(())
@@ -144,7 +133,7 @@ fn services_sharing_an_agent_do_not_affect_each_other() {
 
         // Without `sudo`, revoking a prefix affects only the caller's own leases.
         let ttl = Duration::from_secs(8);
-        request_leases(&fixture, 3, ttl, "miss").await?;
+        request_leases(&fixture, 3, ttl).await?;
         http.request("POST", "sys/leases/revoke-prefix/app", "").await?.must_be(200)?;
         check_leases_outlive_ttl(&fixture, 3, ttl).await?;
 

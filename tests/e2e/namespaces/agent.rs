@@ -1,7 +1,7 @@
 //! Tests of the agent and `tenure run` in namespaces.
 
 use serde_json::json;
-use tenure_client::{Client, proto};
+use tenure_client::Client;
 use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, tenure_binary, wait_until};
 use tenure_tests::{Process, Scenario};
 
@@ -10,9 +10,8 @@ use crate::agent::auth::{APPROLE, create_approle};
 use crate::agent::cache::expect_cache;
 use crate::agent::{Agent, wait_for_new_content};
 use crate::http_client::Http;
+use crate::support::fake_iam::{self, CREDENTIALS};
 use crate::{TestResult, run, single_node};
-
-const GRANT: &str = "sys/leases/grant/app";
 
 const PROXY: &str = r#"
 cache { use_auto_auth_token = true }
@@ -56,10 +55,17 @@ async fn tenant_with_secret(cluster: &ServerCluster, path: &str) -> TestResult<T
     Ok(tenant)
 }
 
-/// Requests a lease, checks the cache's result, and returns the lease ID.
-async fn grant(proxy: &mut Http, header: &str, prefix: &str, cache: &str) -> TestResult<String> {
+async fn mount_aws(cluster: &ServerCluster, namespaces: &[&str]) -> TestResult {
+    for namespace in namespaces {
+        fake_iam::mount(&mut root_in(cluster, namespace).await?).await?;
+    }
+    Ok(())
+}
+
+/// Requests a credential, checks the cache's result, and returns the lease ID.
+async fn issue(proxy: &mut Http, header: &str, prefix: &str, cache: &str) -> TestResult<String> {
     proxy.in_namespace(header);
-    let response = proxy.write(&format!("{prefix}{GRANT}"), json!({"ttl": "1h"})).await?;
+    let response = proxy.read(&format!("{prefix}{CREDENTIALS}")).await?;
     let id = response.text("/lease_id")?;
 
     expect_cache(cache, response)?;
@@ -67,7 +73,7 @@ async fn grant(proxy: &mut Http, header: &str, prefix: &str, cache: &str) -> Tes
 }
 
 async fn wait_for_eviction(proxy: &mut Http, header: &str, prefix: &str) -> TestResult<String> {
-    let miss = async || grant(proxy, header, prefix, "miss").await;
+    let miss = async || issue(proxy, header, prefix, "miss").await;
     Ok(wait_until("the lease is evicted", WAIT_TIMEOUT, miss).await?)
 }
 
@@ -168,31 +174,31 @@ fn an_eviction_covers_every_spelling_and_only_its_namespace() {
         let cluster = single_node(scenario).await?;
         Tenant::create(&cluster, "shop").await?;
         Tenant::create(&cluster, "shop/eu").await?;
+        mount_aws(&cluster, &["", "shop", "shop/eu"]).await?;
         let (_agent, mut proxy) = start_agent(scenario, &cluster, "", "").await?;
 
         for (header, prefix) in [("", ""), ("shop", ""), ("", "shop/"), ("shop", "eu/")] {
-            grant(&mut proxy, header, prefix, "miss").await?;
+            issue(&mut proxy, header, prefix, "miss").await?;
         }
 
-        let clear =
-            json!({"type": "request_path", "namespace": "shop", "value": format!("/v1/{GRANT}")});
+        let clear = json!({"type": "request_path", "namespace": "shop", "value": format!("/v1/{CREDENTIALS}")});
         for (headers, target, body) in [
-            ("x-vault-namespace: shop\r\n", "/v1/sys/leases/revoke-prefix/app", json!({})),
-            ("", "/v1/shop/sys/leases/revoke-prefix/app", json!({})),
+            ("x-vault-namespace: shop\r\n", "/v1/sys/leases/revoke-prefix/aws/creds", json!({})),
+            ("", "/v1/shop/sys/leases/revoke-prefix/aws/creds", json!({})),
             ("", "/agent/v1/cache-clear", clear),
         ] {
-            grant(&mut proxy, "/shop/", "", "hit").await?;
+            issue(&mut proxy, "/shop/", "", "hit").await?;
             let response = proxy.send("POST", target, headers, &body.to_string()).await?;
             ensure!(response.status < 300, "{response:?}");
 
-            grant(&mut proxy, "shop", "", "miss").await?;
-            grant(&mut proxy, "", "shop/", "miss").await?;
-            grant(&mut proxy, "root", "", "hit").await?;
-            grant(&mut proxy, "shop", "eu/", "hit").await?;
+            issue(&mut proxy, "shop", "", "miss").await?;
+            issue(&mut proxy, "", "shop/", "miss").await?;
+            issue(&mut proxy, "root", "", "hit").await?;
+            issue(&mut proxy, "shop", "eu/", "hit").await?;
         }
 
         proxy.in_namespace("shop").request("DELETE", "sys/namespaces/eu", "").await?;
-        let response = proxy.request("POST", &format!("eu/{GRANT}"), r#"{"ttl":"1h"}"#).await?;
+        let response = proxy.request("GET", &format!("eu/{CREDENTIALS}"), "").await?;
         ensure!(response.status >= 400, "{response:?}");
         Ok(())
     });
@@ -203,10 +209,11 @@ fn a_revocation_or_deletion_on_the_cluster_evicts_a_parents_lease() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let mut shop = Tenant::create(&cluster, "shop").await?;
+        mount_aws(&cluster, &["", "shop"]).await?;
         let (agent, mut proxy) = start_agent(scenario, &cluster, "", "").await?;
 
-        grant(&mut proxy, "", "", "miss").await?;
-        let id = grant(&mut proxy, "", "shop/", "miss").await?;
+        issue(&mut proxy, "", "", "miss").await?;
+        let id = issue(&mut proxy, "", "shop/", "miss").await?;
         agent.wait_for_log("secret renewed", 2).await?;
 
         shop.http.write("sys/leases/revoke", json!({"lease_id": id})).await?;
@@ -217,10 +224,11 @@ fn a_revocation_or_deletion_on_the_cluster_evicts_a_parents_lease() {
         agent.wait_for_log("expired or revoked in the cluster", 2).await?;
 
         let recreated = Tenant::create(&cluster, "shop").await?;
-        let id = grant(&mut proxy, "", "shop/", "miss").await?;
+        mount_aws(&cluster, &["shop"]).await?;
+        let id = issue(&mut proxy, "", "shop/", "miss").await?;
         ensure!(id.ends_with(&recreated.id), "{id}");
 
-        grant(&mut proxy, "", "", "hit").await?;
+        issue(&mut proxy, "", "", "hit").await?;
         Ok(())
     });
 }
@@ -231,6 +239,7 @@ fn a_login_to_a_sibling_is_cached_renewed_and_evicted() {
         let cluster = single_node(scenario).await?;
         Tenant::create(&cluster, "shop").await?;
         let mut bank = Tenant::create(&cluster, "bank").await?;
+        mount_aws(&cluster, &["bank"]).await?;
         let (agent, mut proxy) = start_agent(scenario, &cluster, "shop", "").await?;
 
         let user = json!({"password": "p", "token_policies": "admin"});
@@ -246,9 +255,9 @@ fn a_login_to_a_sibling_is_cached_renewed_and_evicted() {
         ensure!(elsewhere.status >= 400, "{elsewhere:?}");
 
         proxy.with_token(&issued.text("/auth/client_token")?);
-        grant(&mut proxy, "bank", "", "miss").await?;
+        issue(&mut proxy, "bank", "", "miss").await?;
         agent.wait_for_log("secret renewed", 1).await?;
-        grant(&mut proxy, "bank", "", "hit").await?;
+        issue(&mut proxy, "bank", "", "hit").await?;
 
         delete_namespace(&cluster, "bank").await?;
         agent.wait_for_log("evicting index from cache", 2).await?;
@@ -263,20 +272,20 @@ fn the_configured_namespace_is_prepended_over_http_and_grpc() {
         let cluster = single_node(scenario).await?;
         let shop = Tenant::create(&cluster, "shop").await?;
         let eu = Tenant::create(&cluster, "shop/eu").await?;
+        mount_aws(&cluster, &["shop", "shop/eu"]).await?;
         let config = "api_proxy { prepend_configured_namespace = true }";
         let (_agent, mut proxy) = start_agent(scenario, &cluster, "shop", config).await?;
 
         let address = format!("unix://{}", scenario.dir().join("agent.sock").display());
-        let request = proto::GrantLeaseRequest { path: "app".into(), ..Default::default() };
         for (header, tenant) in [("root", &shop), ("eu", &eu)] {
-            let id = grant(&mut proxy, header, "", "miss").await?;
+            let id = issue(&mut proxy, header, "", "miss").await?;
             ensure!(id.ends_with(&tenant.id), "{id}");
 
             let client = Client::builder().address(address.clone()).namespace(header).build()?;
-            let id = client.grant_lease(request.clone()).await?.lease_id;
+            let id = client.read(CREDENTIALS, b"").await?.lease_id;
             ensure!(id.ends_with(&tenant.id), "{id}");
 
-            let again = client.grant_lease(request.clone()).await?.lease_id;
+            let again = client.read(CREDENTIALS, b"").await?.lease_id;
             ensure!(again == id, "{again} {id}");
         }
 

@@ -49,6 +49,7 @@ impl Fixture {
         let entry = Entry {
             response: CachedResponse::new(&response, TtlLocation::Json(0..1)),
             credential,
+            is_grant: false,
             owner: owner.map(|owner| self.token_hash(owner)),
             namespace: "".into(),
             path: name.into(),

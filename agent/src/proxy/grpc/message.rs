@@ -20,6 +20,7 @@ pub(super) const WRITE: &str = proto::WriteRequest::METHOD;
 pub(super) const PATCH: &str = proto::PatchRequest::METHOD;
 pub(super) const MOUNT: &str = proto::MountRequest::METHOD;
 pub(super) const LOOKUP_SELF: &str = proto::LookupSelfRequest::METHOD;
+pub(super) const RENEW_LEASE: &str = proto::RenewLeaseRequest::METHOD;
 pub(super) const RENEW_SELF: &str = proto::RenewSelfRequest::METHOD;
 pub(super) const REVOKE_SELF: &str = proto::RevokeSelfRequest::METHOD;
 pub(super) const REVOKE_TOKEN: &str = proto::RevokeTokenRequest::METHOD;

@@ -7,7 +7,7 @@ mod response;
 mod typed;
 
 pub use self::message::{CHECK_NAMESPACE_SUPPORT, unary_methods};
-pub use self::request::plan;
+pub use self::request::{keep_alive_message, plan};
 pub use self::response::{
     lease_info, redact_token, response_status, success, without_token_expiry,
 };

@@ -8,8 +8,8 @@ use tenure_edge::listen::RequestId;
 
 use super::message::{
     CREATE_TOKEN, DELETE, DELETE_NAMESPACE, GRANT, LOGIN, LOOKUP_SELF, MOUNT, PATCH, READ,
-    RENEW_SELF, REVOKE_ACCESSOR, REVOKE_LEASE, REVOKE_ORPHAN, REVOKE_PREFIX, REVOKE_SELF,
-    REVOKE_TOKEN, WRITE, single_message, without_field,
+    RENEW_LEASE, RENEW_SELF, REVOKE_ACCESSOR, REVOKE_LEASE, REVOKE_ORPHAN, REVOKE_PREFIX,
+    REVOKE_SELF, REVOKE_TOKEN, WRITE, single_message, without_field,
 };
 use super::typed::plan_typed;
 use crate::cache::Revocation;
@@ -23,17 +23,14 @@ const READ_REQUEST_ID_FIELD: u32 = 3;
 const WRITE_REQUEST_ID_FIELD: u32 = 3;
 const GRANT_REQUEST_ID_FIELD: u32 = 5;
 const CREATE_TOKEN_REQUEST_ID_FIELD: u32 = 13;
-/// Name prefixes of read-only methods.
-const READ_ONLY_PREFIXES: [&str; 6] = ["Count", "Get", "List", "Lookup", "Read", "Scan"];
 
 /// Inspects a call, and adds a request ID to a read that lacks one, since reads can create leases.
 /// Returns `None` unless the body is one uncompressed message, because the cluster might accept a
 /// body that the proxy cannot inspect.
 pub fn plan(request: &mut Request<Bytes>) -> Option<RequestPlan> {
     let method = request.uri().path().to_owned();
-    let name = method.rsplit('/').next().unwrap_or_default();
     let mut plan = RequestPlan {
-        repeatable: READ_ONLY_PREFIXES.iter().any(|verb| name.starts_with(verb)),
+        repeatable: proto::IDEMPOTENT_METHODS.contains(&method.as_str()),
         ..RequestPlan::default()
     };
     let body = request.body().clone();
@@ -49,6 +46,12 @@ pub fn plan(request: &mut Request<Bytes>) -> Option<RequestPlan> {
     Some(plan)
 }
 
+/// Returns the `KeepAlive` message in a frame of a request body. The listener has put each message
+/// into a frame of its own, uncompressed.
+pub fn keep_alive_message(frame: &Bytes) -> Option<proto::KeepAliveRequest> {
+    proto::KeepAliveRequest::decode(single_message(frame)?).ok()
+}
+
 fn plan_read(request: &mut Request<Bytes>, message: &[u8], plan: &mut RequestPlan) {
     let Ok(call) = proto::ReadRequest::decode(message) else {
         return;
@@ -61,6 +64,8 @@ fn plan_read(request: &mut Request<Bytes>, message: &[u8], plan: &mut RequestPla
         let message = [message, &id.encode_to_vec()].concat();
         *request.body_mut() = framed(&message).into();
     }
+    plan.repeatable = true;
+
     let path = call.path.trim_matches('/');
     plan.http_equivalent = Some((Method::GET, format!("/v1/{path}")));
     plan.returns_own_token = paths::returns_own_token(path);
@@ -101,6 +106,10 @@ fn plan_by_method(
             set_request_id(call.request_id);
             set_http_path(&format!("sys/leases/grant/{}", call.path));
             plan.cache_body = without_field(message, GRANT_REQUEST_ID_FIELD);
+            plan.is_grant = true;
+        }
+        RENEW_LEASE => {
+            plan.renewed_leases = vec![proto::RenewLeaseRequest::decode(message)?.lease_id];
         }
         PATCH => set_request_id(proto::PatchRequest::decode(message)?.request_id),
         MOUNT => set_request_id(proto::MountRequest::decode(message)?.request_id),
@@ -113,6 +122,8 @@ fn plan_by_method(
                 plan.cache_body = without_field(message, WRITE_REQUEST_ID_FIELD);
             }
             plan.is_login = paths::is_login(path);
+            plan.is_grant = paths::is_grant(path);
+            plan.renewed_leases = paths::renewed_leases(path, &call.data);
             plan.returns_own_token = paths::returns_own_token(path);
             plan.revocation = paths::revocation(path, &call.data);
         }
@@ -235,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_are_repeatable_only_with_a_request_id() {
+    fn writes_are_repeatable_only_if_idempotent_or_with_a_request_id() {
         let is_repeatable = |request_id: &str| {
             let message = proto::CreateTokenRequest {
                 request_id: request_id.into(),
@@ -246,9 +257,18 @@ mod tests {
         assert!(is_repeatable("1") && !is_repeatable(""));
         let login = plan(&mut call(&proto::LoginRequest::default()));
         let list = plan(&mut call(&proto::ListLeasesRequest::default()));
-        let renewal = plan(&mut call(&proto::RenewSelfRequest::default()));
         assert!(!login.unwrap().repeatable && list.unwrap().repeatable);
-        assert!(!renewal.unwrap().repeatable);
+
+        for (mut request, expected) in [
+            (call(&proto::RenewSelfRequest::default()), true),
+            (call(&proto::RevokeTokenRequest::default()), true),
+            (call(&proto::RevokeAccessorRequest::default()), true),
+            (call(&proto::RevokeOrphanRequest::default()), false),
+            (call(&proto::RevokePrefixRequest::default()), false),
+        ] {
+            let repeatable = plan(&mut request).unwrap().repeatable;
+            assert_eq!(repeatable, expected, "{}", request.uri());
+        }
     }
 
     #[test]

@@ -97,8 +97,7 @@ pub(super) fn plan_typed(
         proto::DeleteSecretRequest::METHOD => kv_write!(DeleteSecretRequest),
         proto::UndeleteSecretRequest::METHOD => kv_write!(UndeleteSecretRequest),
         proto::DestroySecretRequest::METHOD => kv_write!(DestroySecretRequest),
-        // Transit operations are declared idempotent.
-        method => plan.repeatable |= method.starts_with("/tenure.v1.TransitService/"),
+        _ => {}
     }
 
     Ok(())

@@ -17,7 +17,7 @@ use tokio::{task::JoinSet, time::sleep};
 use super::Arguments;
 use crate::{
     agent::{
-        Agent, AgentKind, LEASED_PATH, RENDERED_SECRET, UNCACHED_PATH, Upstream, lease_request_body,
+        Agent, AgentKind, RENDERED_SECRET, TOKEN_PATH, UNCACHED_PATH, Upstream, token_request_body,
     },
     closed_loop::{Worker, measure},
     http_client::HttpClient,
@@ -47,8 +47,8 @@ struct AgentResults {
     proxied: Vec<Sample>,
     /// Upstream requests caused by the identical concurrent requests.
     upstream_requests_for_duplicates: u64,
-    /// How long a revoked lease was still served.
-    revoked_lease_served_for: Option<Duration>,
+    /// How long a revoked token was still served.
+    revoked_token_served_for: Option<Duration>,
     /// The median time from the start of a write until the rendered file has the value.
     write_to_file: Duration,
     /// Memory in MiB with an empty cache, and then at each cache size.
@@ -107,7 +107,7 @@ pub async fn run(arguments: &Arguments, dir: &Path, report: &mut Report) -> Outc
     for (agent, results) in [(&agents.0, &mut tenure), (&agents.1, &mut bao)] {
         results.upstream_requests_for_duplicates =
             count_upstream_requests_for_duplicates(&upstream, agent).await?;
-        results.revoked_lease_served_for = measure_staleness(&upstream, agent).await?;
+        results.revoked_token_served_for = measure_staleness(&upstream, agent).await?;
     }
     drop(agents);
 
@@ -131,7 +131,7 @@ async fn measure_throughput(
     arguments: &Arguments,
 ) -> Outcome<()> {
     agent
-        .request_lease(&mut agent.connect().await?, LEASED_PATH)
+        .request_token(&mut agent.connect().await?, TOKEN_PATH)
         .await?;
 
     let before = upstream.request_count(true).await?;
@@ -141,7 +141,7 @@ async fn measure_throughput(
         (arguments.clients.get(), false, &mut results.proxied),
     ] {
         let (method, path, body) = if is_hit {
-            (Method::POST, LEASED_PATH, lease_request_body())
+            (Method::POST, TOKEN_PATH, token_request_body())
         } else {
             (Method::GET, UNCACHED_PATH, Bytes::new())
         };
@@ -171,22 +171,22 @@ async fn measure_throughput(
     }
 }
 
-/// Sends identical concurrent requests for an uncached lease, and returns how many reach the
+/// Sends identical concurrent requests for an uncached token, and returns how many reach the
 /// cluster.
 async fn count_upstream_requests_for_duplicates(
     upstream: &Upstream,
     agent: &Agent,
 ) -> Outcome<u64> {
     let before = upstream.request_count(true).await?;
-    request_leases(agent, IDENTICAL_REQUESTS, |_| {
-        format!("{LEASED_PATH}/equal")
+    request_tokens(agent, IDENTICAL_REQUESTS, |_| {
+        format!("{TOKEN_PATH}?n=equal")
     })
     .await?;
     Ok(upstream.request_count(true).await? - before)
 }
 
-/// Requests `count` leases through the agent.
-async fn request_leases(
+/// Requests `count` tokens through the agent.
+async fn request_tokens(
     agent: &Agent,
     count: usize,
     path: impl Fn(usize) -> String + 'static,
@@ -200,7 +200,7 @@ async fn request_leases(
             for number in (first..count).step_by(FILL_CLIENTS) {
                 let path = path(number);
                 let (status, _) = http
-                    .call(Method::POST, &path, "", lease_request_body())
+                    .call(Method::POST, &path, "", token_request_body())
                     .await?;
                 if status != 200 {
                     return Err(format!("{path}: status {status}"));
@@ -216,18 +216,18 @@ async fn request_leases(
     Ok(())
 }
 
-/// Returns how long the agent still serves a lease that was revoked at the cluster, or `None` on
+/// Returns how long the agent still serves a token that was revoked at the cluster, or `None` on
 /// timeout.
 async fn measure_staleness(upstream: &Upstream, agent: &Agent) -> Outcome<Option<Duration>> {
     let mut http = agent.connect().await?;
-    let lease = agent.request_lease(&mut http, LEASED_PATH).await?;
-    let body = json!({ "lease_id": lease });
+    let accessor = agent.request_token(&mut http, TOKEN_PATH).await?;
+    let body = json!({ "accessor": accessor });
     upstream
-        .root_request(Method::POST, "sys/leases/revoke", &body)
+        .root_request(Method::POST, "auth/token/revoke-accessor", &body)
         .await?;
     let revoked = Instant::now();
     while revoked.elapsed() < EVICTION_TIMEOUT {
-        if agent.request_lease(&mut http, LEASED_PATH).await? != lease {
+        if agent.request_token(&mut http, TOKEN_PATH).await? != accessor {
             return Ok(Some(revoked.elapsed()));
         }
         sleep(Duration::from_millis(1)).await;
@@ -281,8 +281,8 @@ async fn measure_memory(
     let before = upstream.request_count(false).await?;
     let mut cached = 0;
     for count in cache_sizes {
-        request_leases(&agent, count.saturating_sub(cached), move |number| {
-            format!("{LEASED_PATH}/{}", cached + number)
+        request_tokens(&agent, count.saturating_sub(cached), move |number| {
+            format!("{TOKEN_PATH}?n={}", cached + number)
         })
         .await?;
         cached = cached.max(*count);
@@ -339,7 +339,7 @@ fn add_table(arguments: &Arguments, agents: [&AgentResults; 2], report: &mut Rep
     );
     row(
         "Time for which a revoked lease is still served",
-        &|agent| match agent.revoked_lease_served_for {
+        &|agent| match agent.revoked_token_served_for {
             Some(time) => format_millis(time),
             None => format!("Longer than {} s", EVICTION_TIMEOUT.as_secs()),
         },
