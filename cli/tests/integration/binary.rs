@@ -889,7 +889,8 @@ async fn errors_without_a_quorum_include_a_hint() {
         setup
             .fake()
             .push(Step::Fail(error_status(status, reason, Some("maybe"))));
-        let output = setup.run(&["token", "revoke", "-self"]).await;
+        // This revocation is not retried.
+        let output = setup.run(&["lease", "revoke", "-prefix", "app"]).await;
         assert_eq!(exit_code(&output), 2);
         assert!(
             stderr_text(&output).contains("lost quorum"),

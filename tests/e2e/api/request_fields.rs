@@ -476,6 +476,7 @@ fn lease_requests_without_sudo_say_that_they_cover_only_the_callers_leases() {
 
         server.http.with_token(ROOT);
         server.expect(204, "POST", path, Value::Null).await?;
+        server.cli("lease grant app/again")?;
         let root_response = server.grpc.revoke_prefix_with_response("app").await?;
         ensure!(root_response == proto::RevokePrefixResponse::default(), "{root_response:?}");
         Ok(())

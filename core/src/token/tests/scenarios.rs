@@ -287,7 +287,7 @@ fn root_gets_not_found_for_unknown_tokens() {
     // Revoking is idempotent.
     let none = RevokeOutcome {
         found: false,
-        warnings: vec![],
+        warnings: vec![tenure_proto::TOKEN_NOT_MATCHED.to_owned()],
     };
     assert_eq!(cluster.revoke(&root, id()).unwrap(), none);
     assert_eq!(cluster.revoke(&root, accessor).unwrap().warnings.len(), 1);
