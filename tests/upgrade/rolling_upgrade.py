@@ -87,6 +87,7 @@ class RollingUpgrade:
         self.check_raise_fails(node, "older release")
         self.make_active(node)
         self.verify("a new leader with old standbys")
+        self.check_unmatched_revocations()
         if not self.release.grants_read_leases:
             self.check_no_lease_reads(node)
         self.check_gate(node)
@@ -96,6 +97,13 @@ class RollingUpgrade:
         node.call("POST", "sys/mounts/kv1/tune", {"description": "tuned by the new binary"})
         self.join(self.old)
         self.verify("an old node joined under the new leader")
+
+    def check_unmatched_revocations(self) -> None:
+        """A new leader's warnings must not change the status that an old standby returns."""
+        for node in self.members:
+            for path, body in [("auth/token/revoke", {"token": "none"}), ("sys/leases/revoke-prefix/none", {})]:
+                response = node.request("POST", path, body)
+                check(response.status == 204, f"{node.name}: {path}: {response}")
 
     def check_no_lease_reads(self, leader: Node) -> None:
         """Old voters promise no lease, so a new leader that is cut off must not serve any read."""

@@ -73,7 +73,7 @@ enum RenewalExit {
     /// The token has expired or was revoked.
     Invalid(String),
     /// The client was replaced.
-    ClientChanged(Client),
+    ClientChanged(Box<Client>),
 }
 
 impl AuthHandler {
@@ -327,7 +327,7 @@ impl AuthHandler {
                     self.sessions.send_replace(None);
                     return None;
                 }
-                RenewalExit::ClientChanged(client) => client,
+                RenewalExit::ClientChanged(client) => *client,
             };
             session = self.move_to_client(session, client);
         }
@@ -391,7 +391,7 @@ impl AuthHandler {
                     break;
                 }
                 changed = self.clients.changed() => match changed {
-                    Ok(()) => return RenewalExit::ClientChanged(self.clients.borrow_and_update().clone()),
+                    Ok(()) => return RenewalExit::ClientChanged(Box::new(self.clients.borrow_and_update().clone())),
                     // The agent is shutting down.
                     Err(_) => pending().await,
                 },

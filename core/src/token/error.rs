@@ -28,7 +28,8 @@ pub enum TokenError {
     EntityDisabled,
     /// The record of an invalid token still has the chosen ID.
     #[error(
-        "id: an expired or revoked token with this ID is still being cleaned up; retry shortly"
+        "id: an expired or revoked token with this ID is still being cleaned up; retry shortly, or \
+         if expiration is held after a restore, revoke that token first"
     )]
     CleanupPending,
     /// The target token does not exist or is no longer valid.

@@ -260,7 +260,7 @@ impl Call for v1::RevokePrefixRequest {
         let mut warnings = own_leases_warning(!permit.has_sudo(), "revoked");
         warnings.extend(lease::prefix_warning(permit)?);
         warnings.extend(lease::moved_mount_warnings(permit)?);
-        if !scope.is_retry && lease::matches_nothing(permit)? {
+        if scope.is_retry == Some(false) && lease::matches_nothing(permit)? {
             warnings.push(tenure_proto::PREFIX_NOT_MATCHED.to_owned());
         }
         warnings.extend(super::descendants::omitted(permit)?);

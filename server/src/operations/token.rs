@@ -225,6 +225,20 @@ fn renew_login(permit: &Permit<'_, Renew>, scope: &Scope<'_>) -> Result<RenewedL
     )?)
 }
 
+/// Returns a revocation's warnings. See [`Scope::is_retry`].
+fn revocation_warnings(outcome: token::RevokeOutcome, is_retry: Option<bool>) -> Vec<String> {
+    let mut warnings = outcome.warnings;
+
+    match is_retry {
+        // An earlier attempt may be the reason that the token is gone.
+        Some(true) if !outcome.found => warnings.clear(),
+        Some(_) => {}
+        None => warnings.retain(|warning| warning != tenure_proto::TOKEN_NOT_MATCHED),
+    }
+
+    warnings
+}
+
 /// Implements a token revocation call.
 macro_rules! revoke {
     ($($request:ident -> $response:ident: $rule:ident, $action:ident, $target:expr;)*) => {$(
@@ -256,11 +270,7 @@ macro_rules! revoke {
             ) -> Result<Planned<Self::Answer>, Error> {
                 let plan = token::$rule(permit, &mut SystemRandom)?;
 
-                // An earlier attempt may be the reason that the token is gone.
-                let mut warnings = plan.response.warnings;
-                if scope.is_retry && !plan.response.found {
-                    warnings.clear();
-                }
+                let warnings = revocation_warnings(plan.response, scope.is_retry);
 
                 Ok(Planned::new(plan.txn, v1::$response { warnings }))
             }

@@ -452,7 +452,7 @@ mod tests {
             requested: view.namespace(),
             caller: &caller,
             deadline: Instant::now() + Duration::from_secs(60),
-            is_retry: false,
+            is_retry: None,
             external_results: &ExternalCalls::default(),
         });
     }

@@ -234,8 +234,9 @@ pub struct Scope<'a> {
     pub caller: &'a CallerToken,
     /// The request's deadline.
     pub deadline: Instant,
-    /// Whether an earlier attempt of this request may have been applied.
-    pub is_retry: bool,
+    /// Whether an earlier attempt of this request may have been applied. `None` if an older
+    /// standby forwarded it, which would change its HTTP status for a warning that it does not know.
+    pub is_retry: Option<bool>,
     /// The results of external calls so far.
     pub external_results: &'a ExternalCalls,
 }

@@ -50,7 +50,8 @@ pub struct Context {
     /// The values of the `X-Vault-MFA` headers, which only a login reads.
     pub mfa_headers: Vec<Bytes>,
     /// Whether the client is resending the request, so that an earlier attempt may have been applied.
-    pub is_retry: bool,
+    /// `None` if a standby of a release before 0.8.0 forwarded the request.
+    pub is_retry: Option<bool>,
     /// The request ID, as it appears in logs.
     pub trace_id: String,
     /// Whether a standby forwarded the request. It is never forwarded a second time.
@@ -123,7 +124,7 @@ impl Context {
             client_certificates: connection
                 .and_then(|connection| connection.client_certificates.clone()),
             mfa_headers: mfa_headers(request.metadata()),
-            is_retry: is_retry(request.metadata().as_ref()),
+            is_retry: Some(is_retry(request.metadata().as_ref())),
             trace_id,
             forwarded: false,
             options,
@@ -168,7 +169,7 @@ impl Context {
             remote,
             client_certificates: None,
             mfa_headers: Vec::new(),
-            is_retry: false,
+            is_retry: None,
             trace_id,
             forwarded: true,
             options,
@@ -196,7 +197,7 @@ impl Context {
             address: self.address,
             client_certificates: None,
             mfa_headers: Vec::new(),
-            is_retry: false,
+            is_retry: None,
             trace_id: self.trace_id.clone(),
             forwarded: false,
             unauthenticated_access: self.unauthenticated_access,

@@ -128,6 +128,9 @@ fn omitted_namespaces_do_not_change_the_status() {
                 revoke(&cluster, 0, &format!("sys/leases/{verb}/jobs"), "", json!({})).await?;
             ensure!(warnings == [DESCENDANTS_OMITTED], "{verb}: {warnings:?}");
         }
+
+        let warnings = revoke(&cluster, 0, "sys/leases/revoke-prefix/none", "", json!({})).await?;
+        ensure!(warnings == [PREFIX_NOT_MATCHED, DESCENDANTS_OMITTED], "{warnings:?}");
         Ok(())
     });
 }

@@ -50,7 +50,7 @@ impl AuthHandler {
         loop {
             match self.renew(&session, &mut expires_at, false).await {
                 RenewalExit::ClientChanged(client) => {
-                    session = self.move_to_client(session, client)
+                    session = self.move_to_client(session, *client)
                 }
                 RenewalExit::Relogin(previous) => break until(previous.expires_at).await,
                 RenewalExit::Invalid(_) => break,

@@ -121,6 +121,7 @@ fn plan_by_method(
             if paths::is_cacheable(path) {
                 plan.cache_body = without_field(message, WRITE_REQUEST_ID_FIELD);
             }
+            plan.repeatable |= paths::is_repeatable_revocation(path);
             plan.is_login = paths::is_login(path);
             plan.is_grant = paths::is_grant(path);
             plan.renewed_leases = paths::renewed_leases(path, &call.data);
@@ -259,7 +260,13 @@ mod tests {
         let list = plan(&mut call(&proto::ListLeasesRequest::default()));
         assert!(!login.unwrap().repeatable && list.unwrap().repeatable);
 
+        let write = |path: &str| proto::WriteRequest {
+            path: path.into(),
+            ..Default::default()
+        };
         for (mut request, expected) in [
+            (call(&write("auth/token/revoke")), true),
+            (call(&write("kv/auth/token/revoke")), false),
             (call(&proto::RenewSelfRequest::default()), true),
             (call(&proto::RevokeTokenRequest::default()), true),
             (call(&proto::RevokeAccessorRequest::default()), true),

@@ -63,7 +63,7 @@ impl Reply {
         let cache_control = max_age.unwrap_or(HeaderValue::from_static("no-store"));
         headers.insert(header::CACHE_CONTROL, cache_control);
         for (name, value) in self.headers {
-            headers.insert(name, value);
+            headers.append(name, value);
         }
         if let Some(content_type) = content_type {
             headers.insert(header::CONTENT_TYPE, content_type);
