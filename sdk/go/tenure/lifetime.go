@@ -158,6 +158,10 @@ func (l *lifetime) keepRenewed(ctx context.Context, log Logger, renew func(conte
 			// The server may keep rejecting renewals, for example because a policy denies them.
 			final = final || !IsTransient(err)
 			next = time.Now().Add(delays.next(clamp(l.remaining()/8, 250*time.Millisecond, 30*time.Second)))
+		case sentAt.Before(next) && granted < ttl && granted+time.Second >= l.remaining():
+			// The max TTL capped an early renewal, which is no reason for an early replacement. The
+			// server rounds TTLs down to seconds.
+			l.setExpiry(sentAt.Add(granted))
 		default:
 			// A shorter TTL than before means that the max TTL capped it, or that a restore undid an increment.
 			final, ttl, delays = final || granted < ttl, granted, backoff{100 * time.Millisecond}

@@ -330,6 +330,33 @@ func TestASessionRenewsItsTokenAndLeasesAfterAGap(t *testing.T) {
 	eventually(t, "the shorter TTL causes a replacement", func() bool { return must(users.Current()).Username == "b" })
 }
 
+func TestAnEarlyRenewalThatTheMaxTTLCapsCausesNoReplacement(t *testing.T) {
+	t.Parallel()
+	life := newLifetime(time.Now().Add(-time.Minute), time.Hour, true)
+	renewing, stop := context.WithCancel(ctx)
+	defer stop()
+
+	// The second renewal starts only after the first has been handled.
+	renewals := make(chan bool)
+	go life.keepRenewed(renewing, nil, func(context.Context) (time.Duration, error) {
+		life.renewNow()
+		select {
+		case renewals <- true:
+		case <-renewing.Done():
+		}
+		return 59 * time.Minute, nil
+	})
+	life.renewNow()
+	<-renewals
+	<-renewals
+
+	select {
+	case <-life.due:
+		t.Fatal("the replacement is due after one minute of an hour")
+	default:
+	}
+}
+
 func TestRevocationsAreWatchedAfterAServerFault(t *testing.T) {
 	t.Parallel()
 	f := newFake(t).on("LeaseService/Watch", script{failure(codes.Internal, "INTERNAL", "no")}, script{hang})
