@@ -40,8 +40,12 @@ async fn run_lease_client(
             continue;
         };
         let mut history = LeaseHistory::default();
+
+        // A retry would renew twice and report one outcome, so each renewal gets a single attempt.
+        let node = client.at(count / 3 % 3).unwrap_or_else(|| client.clone());
+        let single_attempt = node.with_retry_window(Duration::ZERO);
         for _ in 0..count % 3 {
-            match client.renew_lease(&id, None).await {
+            match single_attempt.renew_lease(&id, None).await {
                 Ok(_) => history.renewed += 1,
                 Err(error) if error.applied() == Applied::Maybe => history.maybe_renewed += 1,
                 Err(_) => {}
