@@ -7,7 +7,7 @@
 //!
 //! Every run has a seed. A failing scenario prints the seed with a command to replay it, and keeps
 //! its directory. `TENURE_FAULT_SEED` sets the seed. `TENURE_FAULT_SCALE` multiplies the number of
-//! rounds: the default is 1, and the figures in GUARANTEES.md use 100.
+//! rounds: the default is 1, and the figures in tests/GUARANTEES.md use 100.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
