@@ -8,6 +8,8 @@ A drill names an excerpt on a line of its own, in an `sh` block. PAGE is relativ
 The excerpt runs in the drill's shell. Its standard output is also saved in the file `printed`. In an
 inline command, a placeholder such as `<lease ID>` becomes the variable `$lease_id`. TEXT can also
 select an `hcl` block, which is printed.
+
+An `output` block whose only line is `@PAGE#ANCHOR` stands for the only `output` block of that section.
 """
 
 import re
@@ -19,13 +21,26 @@ REFERENCE = re.compile(r"^ *@(\S+\.md)#(\S+)(?: (.+))?$", re.MULTILINE)
 HEADING = re.compile(r"^##+ (.+)$", re.MULTILINE)
 BLOCK = re.compile(r"^ *```(?:sh|bash)\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
 HCL_BLOCK = re.compile(r"^ *```hcl\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
+OUTPUT_BLOCK = re.compile(r"^```output\n.*?^```", re.MULTILINE | re.DOTALL)
+OUTPUT_REFERENCE = re.compile(r"^```output\n@(\S+\.md)#(\S+)\n```", re.MULTILINE)
 INLINE_COMMAND = re.compile(r"`(tenure [^`\n]+)`")
 PLACEHOLDER = re.compile(r"<([A-Za-z ]+)>")
 
 
 def expand_excerpts(drill: str) -> str:
     """Replaces each reference by its commands. Raises LookupError if one is stale or ambiguous."""
-    return REFERENCE.sub(excerpt, drill)
+    return REFERENCE.sub(excerpt, OUTPUT_REFERENCE.sub(shown_output, drill))
+
+
+def shown_output(reference: re.Match[str]) -> str:
+    """Returns the `output` block that a reference selects."""
+    page, anchor = reference.groups()
+    blocks = OUTPUT_BLOCK.findall(read_section(page, anchor))
+
+    if len(blocks) != 1:
+        raise LookupError(f"{page}#{anchor} has {len(blocks)} output blocks")
+
+    return blocks[0]
 
 
 def excerpt(reference: re.Match[str]) -> str:
