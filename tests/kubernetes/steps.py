@@ -177,13 +177,12 @@ class Scenario:
         self._update_clients_cas()
 
     def lost_quorum(self) -> None:
-        """Recover from the loss of two volumes, with the commands in docs/operations/kubernetes-recovery.md."""
+        """Recover from the loss of two volumes, with the commands in docs/operations/quorum-recovery.md."""
         received = self.load.mark()
         self.load.verify(pod="tenure-0")
-        page = (CHART.parents[2] / "docs/operations/kubernetes-recovery.md").read_text()
-        headings = ("Set a volume aside", "Recover from a lost quorum")
-        sections = "\n".join(page.split(f"## {heading}\n")[1].split("\n## ")[0] for heading in headings)
-        script = "".join(re.findall(r"^```bash\n(.*?)^```", sections, re.M | re.S))
+        page = (CHART.parents[2] / "docs/operations/quorum-recovery.md").read_text()
+        section = page.split("## Recover on Kubernetes\n")[1].split("\n## ")[0]
+        script = "".join(re.findall(r"^```bash\n(.*?)^```", section, re.M | re.S))
         for pattern, replacement in (
             (r"registry\.example\.com/\S+", os.environ["TENURE_TEST_IMAGE"]),
             (r"kubectl exec .* operator unseal.*", ""),

@@ -4,9 +4,8 @@ use super::*;
 use crate::run;
 use crate::support::guides;
 
-/// Creates a user after the snapshot, and stands in for the guide's second terminal.
-const REPLACEMENTS: [(&str, &str); 4] = [
-    ("tenure policy delete app", "tenure policy delete app; tenure read db/creds/app"),
+/// Stands in for the guide's second terminal.
+const REPLACEMENTS: [(&str, &str); 3] = [
     (
         "tenure operator raft snapshot open backup.snap",
         r#"exec 3< <(exec tenure operator raft snapshot open backup.snap <<<"$SHARES")
@@ -27,7 +26,8 @@ fn secret_recovery_guide_keeps_the_database_users() {
 
         let shares: Vec<String> = cluster.keys()?.quorum().iter().map(hex::encode).collect();
         let shares = shares.join("\n");
-        let page = guides::read("operations/recover-a-secret.md", &REPLACEMENTS)?;
+        let setup = guides::read("../tests/docs/drills/deleted-secret.md", &[])?;
+        let page = setup + &guides::read("operations/recover-a-secret.md", &REPLACEMENTS)?;
         guides::run_commands(&cluster, scenario, &page, &[("SHARES", shares.as_str())]).await?;
 
         let users = database.users()?;

@@ -15,8 +15,8 @@ pub const NAMESPACE: &str = "prod";
 /// The Kubernetes guide, whose commands the tests check.
 pub const GUIDE: &str = "docs/operations/kubernetes.md";
 
-/// The Kubernetes recovery guide, whose commands the tests also check.
-pub const RECOVERY_GUIDE: &str = "docs/operations/kubernetes-recovery.md";
+/// The guide to recovering a lost quorum, whose commands the tests also check.
+pub const RECOVERY_GUIDE: &str = "docs/operations/quorum-recovery.md";
 
 /// Returns the repository's root directory.
 pub fn repository() -> PathBuf {
