@@ -22,6 +22,7 @@ mod hint;
 mod namespace;
 mod non_interactive;
 mod output;
+mod overview;
 mod platform;
 mod progress;
 #[cfg(test)]
@@ -211,7 +212,7 @@ fn may_be_secret(argument: &str) -> bool {
 
 /// Returns the definition of all commands, for shell completion and generated documentation.
 pub fn definition() -> clap::Command {
-    examples::add_to_help(definition_without_examples())
+    overview::add_to_help(examples::add_to_help(definition_without_examples()))
 }
 
 /// Like [`definition`], for documents that format the examples themselves.
