@@ -1,5 +1,5 @@
 //! All annotations that the webhook supports. This list drives parsing, the flags of `tenure
-//! agent-inject`, and the table in `docs/agent/kubernetes-injector.md`.
+//! agent-inject`, and the table in `docs/reference/injector.md`.
 
 use super::annotation::ValueType::{
     Count, Duration, Flag, Fraction, Namespace, OneOf, Quantity, Text,

@@ -93,7 +93,7 @@ pub const FILE: KeyTable = KeyTable {
         ),
         key(
             "mode",
-            ValueType::Text("[file mode](../agent/templates.md#file-modes), such as `\"0640\"`"),
+            ValueType::Text("[file mode](agent.md#file-modes), such as `\"0640\"`"),
             || "0640".into(),
             "Mode of the file.",
         ),

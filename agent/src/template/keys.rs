@@ -88,7 +88,7 @@ pub const TEMPLATE: KeyTable = KeyTable {
         ),
         key(
             "perms",
-            ValueType::Text("[file mode](../agent/templates.md#file-modes), such as `\"0640\"`"),
+            ValueType::Text("[file mode](agent.md#file-modes), such as `\"0640\"`"),
             || "the existing mode, or 0644 for a new file".into(),
             "Mode of the file.",
         ),
@@ -244,7 +244,7 @@ pub const SETTINGS: KeyTable = KeyTable {
             "watch_secrets",
             ValueType::Flag,
             || "true".into(),
-            "[Watch](../agent/templates.md#watched-secrets) kv secrets and static roles, and render their changes immediately. Vault Agent has no such setting.",
+            "[Watch](agent.md#watched-secrets) kv secrets and static roles, and render their changes immediately. Vault Agent has no such setting.",
         ),
         key(
             "max_connections_per_host",

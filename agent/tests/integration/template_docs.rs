@@ -1,5 +1,5 @@
-//! Checks that the function reference in `docs/agent/templates.md` matches the code. `make docs`
-//! regenerates it.
+//! Checks that the function reference in `docs/reference/template-functions.md` matches the code.
+//! `make docs` regenerates it.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -32,7 +32,8 @@ fn the_page_lists_all_functions() {
     for (names, reason) in UNSUPPORTED {
         writeln!(functions, "| `{}` | {reason} |", names.join("`, `")).unwrap();
     }
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/agent/templates.md");
+    let file =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/template-functions.md");
     let page = std::fs::read_to_string(&file).unwrap();
     let (intro, current) = page.split_at(page.find(FUNCTIONS_HEADING).unwrap());
     if std::env::var_os(WRITE_DOCS_ENV).is_some() {
@@ -40,7 +41,7 @@ fn the_page_lists_all_functions() {
     } else {
         assert!(
             current == functions,
-            "docs/agent/templates.md is out of date: run `make docs`"
+            "docs/reference/template-functions.md is out of date: run `make docs`"
         );
     }
 }

@@ -15,7 +15,7 @@ use crate::failure::{Failure, code};
 pub(super) const HELP: &str = "Adds an agent to each pod that requests one with annotations. The flags and \
      environment variables match vault-k8s; flags take precedence. The TLS certificate is \
      reloaded when it changes. See deploy/kubernetes/agent for the manifests and \
-     docs/agent/kubernetes-injector.md for the annotations.";
+     docs/reference/injector.md for the annotations.";
 
 /// Flags of `tenure agent-inject`.
 #[derive(Args, Clone, Debug)]

@@ -1,4 +1,4 @@
-//! Checks the annotation table in `docs/agent/kubernetes-injector.md`. `make docs` regenerates it.
+//! Checks the annotation table in `docs/reference/injector.md`. `make docs` regenerates it.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -46,7 +46,7 @@ fn every_annotation_is_documented() {
         }
         .unwrap();
     }
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/agent/kubernetes-injector.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/injector.md");
     let current = fs::read_to_string(&page).unwrap();
     let (before, _) = current.split_once(BEGIN).unwrap();
     let expected = format!(
@@ -59,6 +59,6 @@ fn every_annotation_is_documented() {
     let current = fs::read_to_string(&page).unwrap();
     assert!(
         current == expected,
-        "docs/agent/kubernetes-injector.md is out of date: run `make docs`"
+        "docs/reference/injector.md is out of date: run `make docs`"
     );
 }

@@ -1,4 +1,4 @@
-//! The registry of template functions. `docs/agent/templates.md` is generated from it.
+//! The registry of template functions. `docs/reference/template-functions.md` is generated from it.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

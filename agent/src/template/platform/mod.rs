@@ -28,7 +28,8 @@ mod current {
     }
 }
 
-/// macOS has no `signalfd`, `/proc` or parent-death signal. docs/agent/run.md lists the effects.
+/// macOS has no `signalfd`, `/proc` or parent-death signal. docs/reference/agent.md lists the
+/// effects.
 #[cfg(target_os = "macos")]
 mod current {
     use std::{convert::Infallible, io};
