@@ -43,6 +43,11 @@ def shown_output(reference: re.Match[str]) -> str:
     return blocks[0]
 
 
+def excerpted_pages(drill: str) -> list[str]:
+    """Returns the text of each page that the drill takes commands from."""
+    return [(DOCS / page).read_text() for page in {page for page, _, _ in REFERENCE.findall(drill)}]
+
+
 def excerpt(reference: re.Match[str]) -> str:
     """Returns the commands that a reference selects."""
     page, anchor, text = reference.groups()

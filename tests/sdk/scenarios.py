@@ -1,4 +1,4 @@
-"""The rules of docs/clients/sessions.md, as scenarios that every SDK must pass."""
+"""The rules of docs/reference/sdks.md, as scenarios that every SDK must pass."""
 
 import base64
 import json

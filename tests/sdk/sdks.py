@@ -62,7 +62,7 @@ DRIVERS: dict[str, Build] = {
 }
 
 # The files that tests/sdk/fixtures runs, and the guide that prints them.
-FIXTURES_GUIDE = "docs/clients/testing.md"
+FIXTURES_GUIDE = "docs/reference/sdks.md"
 FIXTURES = [
     "examples/testing/conftest.py",
     "examples/testing/test_password.py",
@@ -71,9 +71,9 @@ FIXTURES = [
 
 # The services of tests/sdk/services.
 SERVICES: dict[str, Service] = {
-    "go": Service("docs/clients/go-sdk.md", "examples/go/main.go", go("examples/go")),
+    "go": Service("docs/reference/sdks.md", "examples/go/main.go", go("examples/go")),
     "python-aio": Service(
-        "docs/clients/python-sdk.md",
+        "docs/reference/sdks.md",
         PYTHON_SERVICE,
         python("python-examples", str(ROOT / PYTHON_SERVICE)),
     ),

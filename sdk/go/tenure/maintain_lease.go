@@ -99,7 +99,8 @@ func (c *Client) MaintainLease(ctx context.Context, id string) (*MaintainedLease
 func (m *MaintainedLease) ID() string { return m.id }
 
 // Lost returns a channel that is closed when the lease is lost or no longer maintained. Err then
-// returns the cause.
+// returns the cause. A select can pick another ready case although this channel is closed, so check
+// Err before you start a job.
 func (m *MaintainedLease) Lost() <-chan struct{} { return m.Context().Done() }
 
 // Context returns a context that is canceled when the lease is lost or no longer maintained. Pass it

@@ -21,6 +21,8 @@ import tenure
 from tenure.v1 import token_pb2
 
 PROJECT = Path(__file__).resolve().parents[1]
+REPOSITORY = PROJECT.parents[1]
+WORKER = PROJECT / "examples/worker.py"
 
 
 def can_log_in(user: tenure.DatabaseCredential) -> bool:
@@ -77,10 +79,14 @@ class ServerTest(unittest.TestCase):
         self.assertEqual(self.run_example(code), "[[0]]\n")
 
     def test_the_examples_of_the_guide_run(self) -> None:
-        first, *others = examples(PROJECT.parents[1] / "docs/clients/python-sdk.md")
+        worker, first, *others = examples(REPOSITORY / "docs/clients/python-sdk.md")
+        self.assertEqual(worker, WORKER.read_text())
         self.assertEqual([first], examples(PROJECT / "README.md"))
-        # tests/sdk/services runs the service.
+        others += examples(REPOSITORY / "docs/reference/sdks.md")
+        # tests/sdk/services runs the service, and tests/sdk/fixtures the pytest files.
         others.remove((PROJECT / "examples/aio_service.py").read_text())
+        for file in (REPOSITORY / "examples/testing").glob("*.py"):
+            others.remove(file.read_text())
         self.root.write("transit/keys/orders")
         create_pki(self.root, "pki")
         policy = 'path "pki/issue/*" { capabilities = ["update"] }'
@@ -89,6 +95,38 @@ class ServerTest(unittest.TestCase):
         code = "\n".join([first, *others])
         expected = re.findall(r"# prints: (.*)", code)
         self.assertEqual(self.run_example(code).splitlines(), ["[[0]]", *expected])
+
+    def test_the_worker_of_the_guide_stops_when_its_lease_is_revoked(self) -> None:
+        policy = 'path "sys/leases/grant/workers/*" { capabilities = ["update"] }'
+        self.root.write("sys/policies/acl/worker", {"policy": policy})
+        role = "auth/approle/role/worker"
+        self.root.write(role, {"token_policies": "worker", "token_period": "1h"})
+        login = {
+            "ROLE_ID": self.root.read(f"{role}/role-id").data["role_id"],
+            "SECRET_ID": self.root.write(f"{role}/secret-id").data["secret_id"],
+        }
+        # A stall must not exceed the worker's time limits, or let its lease expire.
+        code = WORKER.read_text().replace("from_env()", f"from_env().with_timeout({TIMEOUT_S})")
+        code = "import support\n" + code.replace("ttl=15", "ttl=600")
+
+        with subprocess.Popen(
+            [sys.executable, "-c", code],
+            cwd=PROJECT / "tests",
+            env={**os.environ, **login},
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+        ) as worker:
+            try:
+                assert worker.stdout is not None
+                _, lease_id = worker.stdout.readline().split()
+                self.root.revoke_lease(lease_id)
+                _, errors = worker.communicate(timeout=TIMEOUT_S)
+            finally:
+                worker.kill()
+
+        self.assertEqual(worker.returncode, 1)
+        self.assertIn(f"lost the lease {lease_id}: the lease was revoked", errors)
 
     def test_a_token_is_managed_by_value_and_by_accessor(self) -> None:
         first = self.root.create_token(policies=["default"], ttl=600, metadata={"a": "b"})
