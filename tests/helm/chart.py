@@ -65,8 +65,8 @@ def variant(name: str) -> Resources:
 
 
 def guide_values() -> list[Resource]:
-    """Returns the example values in the chart's guide."""
-    page = (ROOT / "docs/operations/kubernetes.md").read_text()
+    """Returns the example values in the chart's guide and reference."""
+    page = "".join((ROOT / "docs" / part / "kubernetes.md").read_text() for part in ("operations", "reference"))
     return [yaml.safe_load(example) for example in re.findall(r"^```yaml\n(.*?)^```", page, re.M | re.S)]
 
 

@@ -12,14 +12,15 @@ from cluster import Cluster
 from launcher import free_ports, running
 from sdks import ROOT
 
-GUIDE = ROOT / "docs/operations/load-balancers.md"
+PAGES = [ROOT / "docs/operations/load-balancers.md", ROOT / "docs/reference/network.md"]
 # Debian has no Traefik, so it is tested only if this variable names the program.
 TRAEFIK = os.environ.get("TENURE_TEST_TRAEFIK", "")
 
 
 def guide_blocks(heading: str) -> list[tuple[str, str]]:
-    """Returns the language and the text of each code block in a section of the guide."""
-    section = GUIDE.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    """Returns the language and the text of each code block in a section of the guide or its reference."""
+    pages = "".join(page.read_text() for page in PAGES)
+    section = pages.split(f"\n## {heading}\n")[1].split("\n## ")[0]
     return re.findall(r"```(\w+)\n(.*?)```", section, re.DOTALL)
 
 

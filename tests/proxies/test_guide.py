@@ -1,4 +1,4 @@
-"""The configurations of docs/operations/load-balancers.md, in front of three nodes."""
+"""The configurations of docs/operations/load-balancers.md and docs/reference/network.md, in front of three nodes."""
 
 import base64
 import functools

@@ -185,7 +185,7 @@ server:
     # Secrets that the files can refer to, as { file = "SECRET/KEY" }.
     secrets: []
     # Applies the files after each upgrade and rollback. If it fails, so does the release. Its login
-    # comes from selfInit. To add it to an existing cluster, see docs/operations/kubernetes.md.
+    # comes from selfInit. To add it to an existing cluster, see docs/reference/kubernetes.md.
     job:
       # "-" enables the Job if there are files or selfInit is enabled.
       enabled: "-"

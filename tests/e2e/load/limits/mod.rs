@@ -1,4 +1,4 @@
-//! One test for each row of `docs/operations/limits.md`, on a node limited to the memory of the
+//! One test for each row of `docs/reference/limits.md`, on a node limited to the memory of the
 //! pods in `deploy/`. Each test reads its limit from that page, and reaches the limit from a single
 //! client.
 
@@ -23,7 +23,7 @@ use self::client::{Call, Client, Protocol, Reply};
 use crate::cluster::readiness::metric_value;
 use crate::{TestResult, create_token, run, token_request};
 
-const LIMITS_DOC: &str = include_str!("../../../../docs/operations/limits.md");
+const LIMITS_DOC: &str = include_str!("../../../../docs/reference/limits.md");
 /// The node aborts if it allocates more than this.
 const MEMORY_CAP_KIB: usize = 1 << 20;
 /// One client at its limit must leave the node's peak resident memory below this.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use super::checks::Findings;
-use super::files::{Files, GUIDE, Pod, RECOVERY_GUIDE};
+use super::files::{CHART_REFERENCE, Files, GUIDE, Pod, RECOVERY_GUIDE};
 use crate::TestResult;
 
 /// The variables that the server reads, without their prefix.
@@ -65,7 +65,7 @@ pub fn check_environment(pod: &Pod, findings: &mut Findings) {
 
 /// Checks that every `tenure` command in the Kubernetes guides parses.
 pub fn check_guide_commands(files: &Files, findings: &mut Findings) -> TestResult {
-    for (page, minimum) in [(GUIDE, 6), (RECOVERY_GUIDE, 5)] {
+    for (page, minimum) in [(GUIDE, 6), (CHART_REFERENCE, 4), (RECOVERY_GUIDE, 5)] {
         let count = check_page_commands(page, files.get(page)?, findings);
         findings.expect(count >= minimum, || format!("{page} has {count} commands"));
     }

@@ -16,6 +16,7 @@ pub const NAMESPACE: &str = "prod";
 pub const GUIDE: &str = "docs/operations/kubernetes.md";
 
 /// The guide to recovering a lost quorum, whose commands the tests also check.
+pub const CHART_REFERENCE: &str = "docs/reference/kubernetes.md";
 pub const RECOVERY_GUIDE: &str = "docs/operations/quorum-recovery.md";
 
 /// Returns the repository's root directory.
@@ -41,7 +42,7 @@ impl Files {
                 }
             }
         }
-        for name in [".dockerignore", ".ci/setup", GUIDE, RECOVERY_GUIDE] {
+        for name in [".dockerignore", ".ci/setup", GUIDE, CHART_REFERENCE, RECOVERY_GUIDE] {
             let read = fs::read_to_string(repository().join(name))?;
             files.insert(name.to_owned(), read);
         }
