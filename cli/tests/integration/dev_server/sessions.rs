@@ -1,4 +1,4 @@
-//! The rules of docs/clients/sessions.md, for the agent and the CLI.
+//! The session rules of docs/reference/sdks.md, for the agent and the CLI.
 
 use crate::dev_server::{APPROLE, DevServer};
 
