@@ -16,7 +16,7 @@ use crate::{
     world::{random, world},
 };
 
-/// The value of `election_max_ms` that `docs/concepts/consistency.md` recommends for fast networks.
+/// The value of `election_max_ms` that `docs/reference/consistency.md` recommends for fast networks.
 pub const FAST_ELECTION_MAX_MS: u64 = 300;
 
 /// The number of leaders that a run loses.

@@ -26,7 +26,7 @@ pub const CALL_TIME_MAX: Duration = Duration::from_secs(5);
 const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(6);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The edge of the supported range, as `docs/concepts/consistency.md` states it.
+/// The edge of the supported range, as `docs/reference/consistency.md` states it.
 const FSYNC_MS: u64 = 250;
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 const LINK_BYTES_PER_SECOND: u32 = 1_250_000;
