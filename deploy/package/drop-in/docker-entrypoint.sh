@@ -1,5 +1,5 @@
 #!/bin/sh
-# The entrypoint of the drop-in image; docs/drop-in.md lists its conventions. It also runs on Alpine,
+# The entrypoint of the drop-in image; docs/reference/compatibility.md lists its conventions. It also runs on Alpine,
 # so it may use only BusyBox, dumb-init and su-exec. It must never print VAULT_LOCAL_CONFIG.
 set -eu
 

@@ -1,4 +1,4 @@
-"""Runs the page's own script and commands between two servers."""
+"""Runs the page's own commands, with examples/to-openbao.py, between two servers."""
 
 import contextlib
 import http.client
@@ -9,7 +9,8 @@ from pathlib import Path
 
 from launcher import ROOT_TOKEN, TIMEOUT_SECONDS, DevServer, check
 
-PAGE = (Path(__file__).resolve().parents[3] / "docs/migrating-to-openbao.md").read_text()
+ROOT = Path(__file__).resolve().parents[3]
+PAGE = (ROOT / "docs/migrating-to-openbao.md").read_text()
 BLOCKS: list[str] = re.findall(r"^```\w+\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 SECRET = "never-print-this"
 
@@ -42,7 +43,7 @@ class Guide:
         (home / "tenure").symlink_to(binary)
         (home / "bao").symlink_to(bao_binary)
         (home / "python3").symlink_to(sys.executable)
-        (home / "to-openbao.py").write_text(block("import json"))
+        (home / "to-openbao.py").write_text((ROOT / "examples/to-openbao.py").read_text())
 
     def run(self, commands: str, status: int = 0, token: str = ROOT_TOKEN, **variables: str) -> str:
         """Enters the tokens and runs the commands, which must neither print a secret nor create a file."""
