@@ -18,8 +18,8 @@ pub(crate) struct RenewArgs {
     #[arg(value_name = "ID")]
     pub(super) id: String,
 
-    /// TTL to request, counted from now; the server may grant less. If 0 or omitted, the original
-    /// TTL is requested
+    /// TTL to request, counted from now; the server may grant less. If 0 or omitted, the last
+    /// increment is requested, or else the role's TTL or the original TTL
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub(super) increment: Option<Duration>,
 

@@ -24,8 +24,8 @@ pub(crate) struct RenewArgs {
     #[command(flatten)]
     pub(super) accessor: AccessorArgs,
 
-    /// TTL to request, counted from now; the server may grant less. If 0 or omitted, the original
-    /// TTL is requested
+    /// TTL to request, counted from now; the server may grant less. If 0 or omitted, the last
+    /// increment is requested, or else the original TTL
     #[arg(short, long, value_name = "DURATION", value_parser = duration::parse)]
     pub(super) increment: Option<Duration>,
 
