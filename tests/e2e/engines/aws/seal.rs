@@ -10,12 +10,13 @@ use crate::seal::auto_unseal;
 use crate::seal::migration::{approve, disabled, migrate, restart_with};
 use crate::{TestResult, run};
 
-const PAGE: &str = include_str!("../../../../docs/operations/aws.md");
+const PAGE: &str = include_str!("../../../../docs/operations/seals.md");
 
 /// Uses the `seal` stanza from the guide, with credentials from the environment.
 fn kms_options(moto: &Moto, nodes: usize) -> TestResult<ServerOptions> {
     let mut options = ServerOptions::new(nodes)?.with_elections();
-    let stanza = PAGE.split("```hcl\n").nth(1).and_then(|rest| rest.split("```").next());
+    let block = PAGE.split("```hcl\n").find(|block| block.starts_with("seal \"awskms\""));
+    let stanza = block.and_then(|rest| rest.split("```").next());
     options.extra_config = tenure_tests::redirect(
         stanza.ok_or("the page has no stanza")?,
         &[("alias/tenure", &moto.kms_key), ("eu-west-1", "us-east-1")],
