@@ -69,8 +69,9 @@ def provider(port: int) -> Iterator[str]:
 
 
 def run_guide(issuer: str) -> None:
-    """Runs every command of the guide. They end with a login and a read that its group allows."""
-    script = "\n".join(re.findall(r"^```(?:sh|bash)\n(.*?)^```", GUIDE.read_text(), re.MULTILINE | re.DOTALL))
+    """Runs the guide's commands for a generic provider. They end with a login and a read that its group allows."""
+    generic, _ = GUIDE.read_text().split("\n## Groups from Entra ID and Google Workspace\n")
+    script = "\n".join(re.findall(r"^```(?:sh|bash)\n(.*?)^```", generic, re.MULTILINE | re.DOTALL))
     for documented, local in {
         "https://sso.example.com": f"{issuer} oidc_discovery_ca_pem=@ca.pem",
         "tenure login -method=oidc": "unset TENURE_TOKEN; tenure login -method=oidc port=0",

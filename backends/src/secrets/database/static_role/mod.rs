@@ -46,14 +46,19 @@ record! {
         #[prost(uint64, tag = 4)]
         rotation_period: u64 = Duration, omit_if_empty();
         /// Times of the rotations, as five cron fields in UTC, such as "30 3 * * SUN". Replaces
-        /// `rotation_period`.
+        /// `rotation_period`. Fields can have lists, ranges, steps, names and `?`. If both day
+        /// fields are restricted, either one matches. The limit is 256 bytes. A new schedule starts
+        /// at its next occurrence. Restarts, failovers, identical writes and `rotate-role` do not
+        /// move an occurrence. A connection rotates one role at a time.
         #[prost(string, tag = 14)]
         rotation_schedule: String = Text.since(ClusterVersion::V9), check(schedule::check), omit_if_empty();
         /// How late a rotation of the schedule may start. A later one waits for the next
         /// occurrence. Must be at least one hour, or 0 for no limit.
         #[prost(uint64, tag = 15)]
         rotation_window: u64 = Duration.since(ClusterVersion::V9), omit_if_empty();
-        /// Whether the password is rotated only on request. No period or schedule is then required.
+        /// Whether the password is rotated only on request. No period or schedule is then required,
+        /// and credentials have no `ttl`. When you set it back to false, a schedule waits for its
+        /// next occurrence, but an elapsed period causes a rotation at once.
         #[prost(bool, tag = 11)]
         disable_automated_rotation: bool = Bool.since(ClusterVersion::V9), omit_if_empty();
         /// Whether a new role adopts the user's current password instead of rotating it. Requires
