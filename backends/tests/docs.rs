@@ -7,6 +7,8 @@
     reason = "this test reads files, which backends themselves must not do"
 )]
 
+#[path = "../../tests/docs/placeholders.rs"]
+mod placeholders;
 #[path = "../../tests/docs/shared_rows.rs"]
 mod shared_rows;
 
@@ -22,7 +24,7 @@ use tenure_backends::{
     ALL, Backend, Endpoint, EndpointAuth, MountKind, Verb, fields::Field, help::released_version,
 };
 
-use self::shared_rows::SharedRows;
+use self::{placeholders::escape_placeholders, shared_rows::SharedRows};
 
 /// Set by `make docs`.
 const WRITE_DOCS_VARIABLE: &str = "TENURE_WRITE_DOCS";
@@ -132,6 +134,10 @@ fn pages() -> BTreeMap<String, String> {
             previous.is_none(),
             "the versions of {name} must be adjacent in `ALL`"
         );
+    }
+
+    for page in pages.values_mut() {
+        *page = escape_placeholders(page);
     }
 
     pages

@@ -1,5 +1,7 @@
 //! Generates `docs/reference/cli.md` from the command definitions, and checks that it is current.
 
+#[path = "../../tests/docs/placeholders.rs"]
+mod placeholders;
 #[path = "../../tests/docs/shared_rows.rs"]
 mod shared_rows;
 
@@ -7,7 +9,7 @@ use std::{fmt::Write, fs, path::Path};
 
 use clap::{Arg, Command};
 
-use self::shared_rows::SharedRows;
+use self::{placeholders::escape_placeholders, shared_rows::SharedRows};
 use crate::{
     examples,
     help::{self, Block},
@@ -58,7 +60,7 @@ fn page() -> String {
     for (name, command) in help::all_commands(&root).iter().skip(1) {
         page += &section(name, command, &shared, &mut printed);
     }
-    page
+    escape_placeholders(&page)
 }
 
 fn section(name: &str, command: &Command, shared: &[&Arg], printed: &mut SharedRows) -> String {

@@ -7,7 +7,7 @@ use tenure_agent::config::keys as agent;
 use tenure_edge::config::keys::{self, ConfigKey, KeyTable, UnsupportedKey, ValueType};
 use tenure_server::config::keys::{SEAL_VARIABLES, TABLES, VARIABLES};
 
-use super::{WRITE_DOCS_ENV, shared_rows::SharedRows};
+use super::{WRITE_DOCS_ENV, placeholders::escape_placeholders, shared_rows::SharedRows};
 
 const SERVER_PAGE: &str = "server-configuration.md";
 const AGENT_PAGE: &str = "agent-configuration.md";
@@ -132,11 +132,12 @@ fn every_key_is_documented() {
 }
 
 fn assert_up_to_date(name: &str, expected: &str) {
+    let expected = escape_placeholders(expected);
     let page = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../docs/reference")
         .join(name);
     if env::var_os(WRITE_DOCS_ENV).is_some() {
-        fs::write(&page, expected).unwrap();
+        fs::write(&page, &expected).unwrap();
     }
     let current = fs::read_to_string(&page).unwrap_or_default();
     assert!(

@@ -4,6 +4,7 @@
 mod configuration;
 mod examples;
 mod json_shapes;
+mod placeholders;
 mod reasons;
 mod references;
 mod service_config;

@@ -94,13 +94,18 @@ def parse(scrapes: list[str]) -> dict[str, Metric]:
     return metrics
 
 
+def escape_placeholders(text: str) -> str:
+    """Escapes each `<` outside code spans, which Markdown would take for the start of an HTML tag."""
+    return re.sub(r"(`[^`]*`)|<", lambda match: match[1] or r"\<", text)
+
+
 def render(metrics: dict[str, Metric]) -> str:
     """Returns the text of the page."""
     page = INTRODUCTION
     for name, metric in sorted(metrics.items()):
         series = f"{name}_total" if metric.type == "counter" else name
         labels = ", ".join(f"`{label}`" for label in sorted(metric.labels))
-        page += f"| `{series}` | {metric.type} | {labels} | {metric.help} |\n"
+        page += f"| `{series}` | {metric.type} | {labels} | {escape_placeholders(metric.help)} |\n"
     page += VAULT_INTRODUCTION
     for name, expression, differences in VAULT_METRICS:
         page += f"| `{name}` | `{expression}` | {differences} |\n"

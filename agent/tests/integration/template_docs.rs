@@ -1,10 +1,15 @@
 //! Checks that the function reference in `docs/reference/template-functions.md` matches the code.
 //! `make docs` regenerates it.
 
+#[path = "../../../tests/docs/placeholders.rs"]
+mod placeholders;
+
 use std::fmt::Write as _;
 use std::path::Path;
 
 use tenure_agent::template::language::functions::{GROUPS, UNSUPPORTED};
+
+use self::placeholders::escape_placeholders;
 
 /// Set by `make docs`.
 const WRITE_DOCS_ENV: &str = "TENURE_WRITE_DOCS";
@@ -32,6 +37,8 @@ fn the_page_lists_all_functions() {
     for (names, reason) in UNSUPPORTED {
         writeln!(functions, "| `{}` | {reason} |", names.join("`, `")).unwrap();
     }
+    let functions = escape_placeholders(&functions);
+
     let file =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/template-functions.md");
     let page = std::fs::read_to_string(&file).unwrap();

@@ -1,6 +1,9 @@
 //! Generates the API reference in `docs/api` from the comments of the public `.proto` files. The
 //! test fails if the checked-in pages are out of date; `make docs` regenerates them.
 
+#[path = "../../../tests/docs/placeholders.rs"]
+mod placeholders;
+
 use std::{collections::BTreeMap, env, fmt::Write, fs, path::Path};
 
 use prost_types::{
@@ -8,6 +11,8 @@ use prost_types::{
     ServiceDescriptorProto,
     field_descriptor_proto::{Label, Type},
 };
+
+use self::placeholders::escape_placeholders;
 
 /// The environment variable that `make docs` sets, to make the test write the pages.
 const WRITE_DOCS_VAR: &str = "TENURE_WRITE_DOCS";
@@ -38,6 +43,10 @@ fn api_reference_matches_proto_files() {
     for file in &files {
         pages.insert(format!("{}.md", stem(file)), render_page(file, &type_pages));
     }
+    for page in pages.values_mut() {
+        *page = escape_placeholders(page);
+    }
+
     let docs = root.join("../docs/api");
     if env::var_os(WRITE_DOCS_VAR).is_some() {
         fs::create_dir_all(&docs).unwrap();

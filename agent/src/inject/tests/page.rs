@@ -1,9 +1,13 @@
 //! Checks the annotation table in `docs/reference/injector.md`. `make docs` regenerates it.
 
+#[path = "../../../../tests/docs/placeholders.rs"]
+mod placeholders;
+
 use std::fmt::Write;
 use std::path::Path;
 use std::{env, fs};
 
+use self::placeholders::escape_placeholders;
 use super::pods::WRITE;
 use crate::inject::annotation::{Suffix, Unsupported};
 use crate::inject::table::ALL;
@@ -46,6 +50,9 @@ fn every_annotation_is_documented() {
         }
         .unwrap();
     }
+    let table = escape_placeholders(&table);
+    let unsupported_table = escape_placeholders(&unsupported_table);
+
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/injector.md");
     let current = fs::read_to_string(&page).unwrap();
     let (before, _) = current.split_once(BEGIN).unwrap();

@@ -1,6 +1,8 @@
 //! Generates the reference page of the routes under `sys/` and `auth/token/`. The test fails if the
 //! page is out of date; `make docs` regenerates it.
 
+#[path = "../../../../../tests/docs/placeholders.rs"]
+mod placeholders;
 #[path = "../../../../../tests/docs/shared_rows.rs"]
 mod shared_rows;
 
@@ -11,7 +13,7 @@ use tenure_backends::{
     help::released_version,
 };
 
-use self::shared_rows::SharedRows;
+use self::{placeholders::escape_placeholders, shared_rows::SharedRows};
 use super::{EndpointDescription, routes, schema::default_value};
 use crate::api::http::{Operation, route_table};
 
@@ -75,7 +77,7 @@ fn page() -> String {
         page += &shared.render(&header, &lead_in, section.rejected);
     }
 
-    page
+    escape_placeholders(&page)
 }
 
 fn method(route: &EndpointDescription) -> &'static str {
