@@ -12,7 +12,7 @@ SUITE_TARGETS := $(shell awk -F'|' '/^[a-z]/ { print $$2 }' tests/suites.txt)
 .DEFAULT_GOAL := help
 .PHONY: help build release client install dist-build dist dist-image dist-client dist-wheel dist-chart dist-sbom \
 	demo demo-agent test test-system test-all stress test-console-build test-features t test-unit simulate suite benchmark \
-	test-setup conformance compare test-deploy test-proto docs ui ui-screenshot lint rustdoc deny fmt check \
+	test-setup conformance compare test-deploy test-proto docs site ui ui-screenshot lint rustdoc deny fmt check \
 	bench-build $(SUITE_TARGETS)
 
 help: ## list the targets
@@ -31,7 +31,7 @@ client: ## the command without the server, for Linux or macOS, into target/clien
 	cargo build --locked --profile=client -p tenure-cli --no-default-features
 
 # sudo usually has no Rust toolchain, so under sudo this installs the binary that `make release` built.
-install: $(if $(SUDO_USER),,release) ## the binary, man pages and shell completions, under PREFIX (/usr/local)
+install: $(if $(SUDO_USER),,release) ## the binary, man pages, shell completions and the manual, under PREFIX (/usr/local)
 	deploy/package/install $(RELEASE) "$(DESTDIR)$(PREFIX)"
 
 dist-build:
@@ -155,6 +155,9 @@ docs: ## regenerate the generated pages in docs/, and the Go stubs
 	  reference:: inject:: docs::
 	TENURE_WRITE_DOCS=1 tests/docs/versions
 	sdk/go/generate
+
+site: ## the manual as a searchable site, into target/site; needs Python 3, and mdBook 0.5 or micromamba
+	.ci/site
 
 ui: ## rebuild the web console's bundle in ui/dist, after a change in ui/ or proto/
 	.ci/console build

@@ -24,6 +24,7 @@ scripts! {
     console: r#".ci/if-changed '.ci proto ui tests/vectors' .ci/console check && .ci/console test "$tenure" --quick"#,
     go_sdk: r#"sdk/go/check "$tenure""#,
     guides: r#"tests/docs/guides "$tenure""#,
+    installed_manual: r#"tests/dist/manual "$tenure""#,
     ldap: r#"tests/ldap/run "$tenure""#,
     migrate: r#"SECRETS=20 tests/migrate/run "$tenure" tenure"#,
     migrate_to_openbao: r#"tests/docs/openbao/run "$tenure""#,
