@@ -1,8 +1,22 @@
-//! Checks that every example in a doc comment is compiled.
+//! Checks that the Rust guide's worker and every example in a doc comment are compiled.
 
 use std::{fs, path::Path};
 
 use super::references::collect_files;
+
+#[allow(dead_code, clippy::print_stdout)]
+#[path = "../../examples/rust/worker.rs"]
+mod worker;
+
+#[test]
+fn rust_guide_prints_the_worker_unchanged() {
+    let worker = include_str!("../../examples/rust/worker.rs");
+    let guide = include_str!("../../docs/clients/rust-sdk.md");
+    assert!(
+        guide.contains(&format!("```rust\n{worker}```\n")),
+        "docs/clients/rust-sdk.md must print examples/rust/worker.rs unchanged"
+    );
+}
 
 /// Crates without examples set `doctest = false` to save a build, which would hide a new example.
 #[test]
