@@ -76,7 +76,9 @@ fn section(name: &str, command: &Command, shared: &[&Arg], printed: &mut SharedR
     }
 
     let usage = command.clone().render_usage().to_string();
+    // Flags are shown with one dash. The `--` that ends the flags keeps both.
     let usage = usage.trim_start_matches("Usage: ").replace(" --", " -");
+    let usage = usage.replace(" - ", " -- ");
     writeln!(text, "\n```text\n{usage}\n```").unwrap();
 
     let (common, command_specific): (Vec<_>, Vec<_>) = arguments(command).partition(|arg| {

@@ -34,8 +34,8 @@ pub(crate) struct KeepAliveArgs {
     #[arg(long)]
     and_token: bool,
 
-    /// TTL to request on each renewal; the server may grant less. If 0 or omitted, the original TTL
-    /// is requested
+    /// TTL to request on each renewal; the server may grant less. If 0 or omitted, the last
+    /// increment is requested, or else the role's TTL or the original TTL
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     increment: Option<Duration>,
 
