@@ -474,10 +474,10 @@ mod tests {
         text
     }
 
-    /// Checks the table in `docs/operations/limits.md` against the constants.
+    /// Checks the table in `docs/reference/limits.md` against the constants.
     #[test]
     fn documented_limits_match_constants() {
-        let table = include_str!("../../docs/operations/limits.md");
+        let table = include_str!("../../docs/reference/limits.md");
         let count = |all| [all, SlotLimits::with_total(all).per_client].map(grouped);
         let bytes =
             |all| [all, SlotLimits::with_total(all).per_client].map(|n| format!("{} MiB", n >> 20));
@@ -510,7 +510,7 @@ mod tests {
             let row = format!("| {resource} | {all} | {one} |");
             assert!(
                 table.contains(&row),
-                "docs/operations/limits.md has no row {row}"
+                "docs/reference/limits.md has no row {row}"
             );
         }
     }

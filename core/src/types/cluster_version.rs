@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A cluster version. `docs/operations/upgrades.md` lists what each one adds.
+/// A cluster version. `docs/reference/upgrade-notes.md` lists what each one adds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClusterVersion(pub(crate) u32);
 

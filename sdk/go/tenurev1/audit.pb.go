@@ -2,7 +2,7 @@
 //
 // Audit devices belong to a node and come from its configuration. Each call here applies to the
 // node that receives it and is never forwarded, so a use-limited token can make it only on the
-// active node. docs/operations/audit.md describes the record format.
+// active node. docs/reference/audit.md describes the record format.
 //
 // See token.proto for authentication, error details and the errors common to all calls.
 

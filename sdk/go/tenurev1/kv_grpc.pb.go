@@ -50,7 +50,8 @@ type KvServiceClient interface {
 	GetSecretMetadata(ctx context.Context, in *GetSecretMetadataRequest, opts ...grpc.CallOption) (*GetSecretMetadataResponse, error)
 	// Streams the current state of a secret, a directory or a database static role, and then every
 	// change to it, once each and in commit order. Any unsealed node serves the stream, and a watch
-	// can resume by revision on any node. docs/secrets/kv.md describes the guarantees.
+	// can resume by revision on any node. docs/reference/grpc-clients.md#secret-watches describes the
+	// guarantees.
 	//
 	// Fails with OUT_OF_RANGE and reason COMPACTED if changes since `start_revision` are no longer
 	// available; watch again without it. Fails with INVALID_ARGUMENT and reason NOT_WATCHABLE for
@@ -215,7 +216,8 @@ type KvServiceServer interface {
 	GetSecretMetadata(context.Context, *GetSecretMetadataRequest) (*GetSecretMetadataResponse, error)
 	// Streams the current state of a secret, a directory or a database static role, and then every
 	// change to it, once each and in commit order. Any unsealed node serves the stream, and a watch
-	// can resume by revision on any node. docs/secrets/kv.md describes the guarantees.
+	// can resume by revision on any node. docs/reference/grpc-clients.md#secret-watches describes the
+	// guarantees.
 	//
 	// Fails with OUT_OF_RANGE and reason COMPACTED if changes since `start_revision` are no longer
 	// available; watch again without it. Fails with INVALID_ARGUMENT and reason NOT_WATCHABLE for

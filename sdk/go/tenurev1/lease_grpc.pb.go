@@ -89,7 +89,7 @@ type LeaseServiceClient interface {
 	// Streams lease events in commit order, each exactly once, for the caller's own leases, or with
 	// `sudo`, the leases of all tokens. Any unsealed node serves the stream. Each message gives the
 	// revision up to which events are complete, so a watch can resume at the next revision on any
-	// node. docs/clients/lease-streams.md describes the guarantees.
+	// node. docs/reference/grpc-clients.md#lease-watches describes the guarantees.
 	//
 	// Fails with OUT_OF_RANGE and reason COMPACTED if events from `start_revision` have been deleted;
 	// list the leases, then watch from after the first page's revision. Fails with NOT_FOUND if no
@@ -332,7 +332,7 @@ type LeaseServiceServer interface {
 	// Streams lease events in commit order, each exactly once, for the caller's own leases, or with
 	// `sudo`, the leases of all tokens. Any unsealed node serves the stream. Each message gives the
 	// revision up to which events are complete, so a watch can resume at the next revision on any
-	// node. docs/clients/lease-streams.md describes the guarantees.
+	// node. docs/reference/grpc-clients.md#lease-watches describes the guarantees.
 	//
 	// Fails with OUT_OF_RANGE and reason COMPACTED if events from `start_revision` have been deleted;
 	// list the leases, then watch from after the first page's revision. Fails with NOT_FOUND if no

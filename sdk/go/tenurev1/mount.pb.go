@@ -9,9 +9,9 @@
 // Policies grant operations on a secrets engine at `sys/mounts/<path>`. Operations on an auth
 // method require `sudo` and are granted at `sys/auth/<path>`, where the path omits "auth/".
 //
-// After an upgrade, some settings need a raise of the cluster version; docs/operations/upgrades.md
-// lists them. Until then, a value other than the default fails with FAILED_PRECONDITION and reason
-// CLUSTER_VERSION_TOO_LOW.
+// After an upgrade, some settings need a raise of the cluster version;
+// docs/reference/upgrade-notes.md lists them. Until then, a value other than the default fails with
+// FAILED_PRECONDITION and reason CLUSTER_VERSION_TOO_LOW.
 //
 // See token.proto for authentication, error details and the errors common to all calls.
 

@@ -6,7 +6,7 @@
 // Each call is executed as the SecretsService call on the path that its description names, so
 // policies, audit records, response wrapping, quotas and request IDs apply in the same way.
 // Policies see the parameters of that path, with bytes in base64 and the items of a batch in
-// `batch_input`. The size limits in docs/operations/limits.md apply to that form.
+// `batch_input`. The size limits in docs/reference/limits.md apply to that form.
 //
 // A batch call succeeds even if some or all of its items fail, so check the `error` of each result.
 //

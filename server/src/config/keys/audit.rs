@@ -35,9 +35,9 @@ pub(super) const FORMAT: (&str, UnsupportedKey) = (
 /// An `audit` stanza of any type.
 pub const AUDIT: KeyTable = KeyTable {
     stanza: "audit \"file\" \"name\"",
-    about: "An audit device on this node. Every request is recorded, or else rejected \
-         (`docs/operations/audit.md`). The other types are `stdout`, `socket`, `syslog` and \
-         `http` (`docs/operations/audit-collectors.md`). Configure \
+    about: "An [audit device](../operations/audit.md) on this node. Every request is recorded, or \
+         else rejected. The other types are `stdout`, and the [collectors](audit.md#collectors) \
+         `socket`, `syslog` and `http`. Configure \
          the same devices on all nodes, because a device's name determines its HMAC key. \
          SIGHUP reloads the devices and reopens their files and connections.",
     keys: &[

@@ -9,7 +9,7 @@ use crate::config::cloud_seal::{GCP_ENDPOINT, METADATA_ENDPOINT};
 pub const SEAL_GCPCKMS: KeyTable = KeyTable {
     stanza: "seal \"gcpckms\"",
     about: "Auto-unseal with a symmetric Google Cloud KMS key. See \
-         [Google Cloud and Azure seals](../operations/cloud-seals.md).",
+         [Google Cloud KMS](../operations/seals.md#google-cloud-kms).",
     keys: &[
         key(
             "project",
@@ -48,7 +48,7 @@ pub const SEAL_AZUREKEYVAULT: KeyTable = KeyTable {
     stanza: "seal \"azurekeyvault\"",
     about: "Auto-unseal with an RSA key in Azure Key Vault or Managed HSM. Without \
          `federated_token_file` or `client_secret`, the node uses a managed identity. See \
-         [Google Cloud and Azure seals](../operations/cloud-seals.md).",
+         [Azure Key Vault](../operations/seals.md#azure-key-vault).",
     keys: &[
         key("vault_name", TEXT, required, "Name of the key vault."),
         key("key_name", TEXT, required, "Name of the key."),

@@ -6,8 +6,8 @@ use tenure_edge::config::keys::{KeyTable, TEXT, key};
 pub const SERVICE_REGISTRATION: KeyTable = KeyTable {
     stanza: "service_registration \"kubernetes\"",
     about: "Labels this node's pod with its state, so that a Service can select the active node \
-         or the standbys (`docs/operations/service-registration.md`). Other types are ignored \
-         with a warning.",
+         or the standbys. See [Service registration](kubernetes.md#service-registration). Other \
+         types are ignored with a warning.",
     keys: &[
         key(
             "namespace",

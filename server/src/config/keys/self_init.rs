@@ -12,9 +12,9 @@ const MAP_OR_SOURCE: ValueType = ValueType::Text("map, or a source");
 /// `self_init`.
 pub const SELF_INIT: KeyTable = KeyTable {
     stanza: "self_init",
-    about: "Makes a new cluster initialize and configure itself \
-         (`docs/operations/self-initialization.md`). It requires auto-unseal. Give all nodes the \
-         same stanza.",
+    about: "Makes a new cluster \
+         [initialize and configure itself](../operations/self-initialization.md). It requires \
+         auto-unseal. Give all nodes the same stanza.",
     keys: &[
         key(
             "founder",

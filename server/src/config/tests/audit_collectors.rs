@@ -106,7 +106,7 @@ fn the_api_cannot_create_them() {
 
 #[test]
 fn stanzas_in_the_guide_are_valid() {
-    let page = include_str!("../../../../docs/operations/audit-collectors.md");
+    let page = include_str!("../../../../docs/operations/audit.md");
     let blocks = page.split("```hcl\n").skip(1);
     let stanzas: String = blocks.filter_map(|rest| rest.split("```").next()).collect();
 
