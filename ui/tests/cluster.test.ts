@@ -41,9 +41,9 @@ async function confirm(page: Page, action: string, typed?: string): Promise<void
 }
 
 test("cluster: every documented problem has a runbook that names an existing section", { quick: true }, () => {
-  const read = (name = "") => readFileSync(`../docs/operations/${name}`, "utf8");
+  const read = (name = "") => readFileSync(`../docs/${name}`, "utf8");
   const table =
-    read("monitoring.md")
+    read("reference/monitoring.md")
       .split(/^## /m)
       .find((section) => section.startsWith("Problems")) ?? "";
   assert.deepEqual(

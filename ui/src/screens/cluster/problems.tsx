@@ -51,7 +51,7 @@ export function ProblemCard({ report: { problem, reporter } }: { report: Report 
           ))}
         </ol>
         <div class="hint">
-          Details: <code>docs/operations/{page}</code>
+          Details: <code>docs/{page}</code>
         </div>
       </details>
     </section>

@@ -29,7 +29,7 @@ export function RenewDialog({ name, request: [path, body], command, onRenewed, o
     <ConfirmDialog title={`Renew ${name}`} action="Renew" command={command(increment)} run={renew} onClose={onClose}>
       <TextField
         label="New TTL"
-        hint="Counted from now, such as 30m or 8h. If empty, the original TTL is requested."
+        hint="Counted from now, such as 30m or 8h. If empty, the last increment is repeated, or else the default TTL applies."
         value={text}
         onInput={setText}
         autofocus
