@@ -64,7 +64,7 @@ Tenure exports no `vault_*` names. Use these expressions in existing dashboards 
 
 WITHOUT_EQUIVALENT = """
 For `vault_audit_log_request_failure` and `vault_audit_log_response_failure`, use the
-[problems](../operations/monitoring.md#problems) `audit_device` and `audit_blocked`. For
+[problems](monitoring.md#problems) `audit_device` and `audit_blocked`. For
 `vault_runtime_*`, use the memory and CPU metrics of the container or the host. `vault_barrier_*`,
 `vault_route_*` and `vault_secret_kv_count` have no equivalent.
 """
