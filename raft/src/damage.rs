@@ -10,6 +10,8 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
+use tokio::sync::Notify;
+
 pub(crate) use self::ffi::{on_compaction_damage, verify_checksums};
 use crate::files;
 
@@ -34,10 +36,17 @@ pub(crate) fn is_damage(error: &impl Display) -> bool {
     .any(|sign| text.contains(sign))
 }
 
+/// Lets a crash test abort the process at a step of a repair.
+#[cfg_attr(not(feature = "failpoints"), allow(unused_variables))]
+pub(crate) fn crash_point(name: &str) {
+    fail::fail_point!(name, |_| std::process::abort());
+}
+
 /// Whether damage was found in one database.
 pub(crate) struct Damage {
     file: PathBuf,
     is_found: AtomicBool,
+    recorded: Notify,
 }
 
 impl Damage {
@@ -52,6 +61,7 @@ impl Damage {
         Ok(Self {
             file,
             is_found: is_found.into(),
+            recorded: Notify::new(),
         })
     }
 
@@ -69,14 +79,20 @@ impl Damage {
         if let Err(error) = files::replace_file(&self.file, format!("{cause}\n").as_bytes()) {
             tracing::error!(%error, "failed to store that this node is damaged; a restart will forget it");
         }
+        self.recorded.notify_one();
     }
 
-    /// Forgets the damage, after every block has been verified. Blocks.
+    /// Resolves once damage is known. Only one task may wait.
+    pub async fn found(&self) {
+        while !self.is_found() {
+            self.recorded.notified().await;
+        }
+    }
+
+    /// Forgets the damage, after every block has been verified or replaced. Blocks.
     pub fn clear(&self) -> io::Result<()> {
         files::remove_file_if_exists(&self.file)?;
         self.is_found.store(false, Ordering::Release);
-
-        tracing::warn!("the data that was reported as damaged is readable again");
         Ok(())
     }
 }

@@ -48,20 +48,25 @@ pub(crate) fn has_database_files(dir: &Path) -> io::Result<bool> {
 /// Warns about the entries of a database's directory that are not its own. Fails if RocksDB would
 /// take one for a write-ahead log, which it replays and deletes.
 pub(crate) fn check_other_files(dir: &Path) -> io::Result<()> {
+    reject_false_wal(dir)?;
+
     let mut names = files::names_in(dir)?;
-
-    if let Some(name) = find_false_wal(&names) {
-        return Err(io::Error::other(format!(
-            "{} was not created by Tenure, and opening the database would delete it; move it out \
-             of this reserved directory",
-            dir.join(name).display()
-        )));
-    }
-
     names.retain(|name| !is_database_file(name));
 
     warn_about(dir, &names);
     Ok(())
+}
+
+/// Like [`check_other_files`], without the warning.
+pub(crate) fn reject_false_wal(dir: &Path) -> io::Result<()> {
+    match find_false_wal(&files::names_in(dir)?) {
+        Some(name) => Err(io::Error::other(format!(
+            "{} was not created by Tenure, and opening the database would delete it; move it out \
+             of this reserved directory",
+            dir.join(name).display()
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Returns a name such as `1.log` or `20261231.log`. RocksDB numbers all its files from one counter,
@@ -107,6 +112,39 @@ pub(crate) fn remove(dir: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,
     }
+}
+
+/// Removes a database's files other than `kept`, and leaves its directory.
+pub(crate) fn remove_files_except(dir: &Path, kept: &str) -> io::Result<()> {
+    files::names_in(dir)?
+        .iter()
+        .filter(|name| is_database_file(name) && *name != kept)
+        .try_for_each(|name| files::remove_file_if_exists(&dir.join(name)))
+}
+
+/// Copies a database's files into the new directory `to`. Table files are linked if possible.
+pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    files::create_private_dir(to)?;
+
+    for name in files::names_in(from)? {
+        if is_table(&name) {
+            files::link_or_copy(&from.join(&name), &to.join(&name))?;
+        } else if is_database_file(&name) && name != "LOCK" {
+            // Closing the lock file would release this process's lock.
+            files::copy_file(&from.join(&name), &to.join(&name))?;
+        }
+    }
+
+    files::sync_dir(to)
+}
+
+/// Returns the size of the files in `dir`.
+pub(crate) fn size_bytes(dir: &Path) -> io::Result<u64> {
+    let names = files::names_in(dir)?;
+    let sizes = names.iter().map(|name| fs::metadata(dir.join(name)));
+
+    // A compaction can delete a file meanwhile.
+    Ok(sizes.flatten().map(|file| file.len()).sum())
 }
 
 fn warn_about(dir: &Path, names: &[String]) {

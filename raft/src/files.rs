@@ -9,6 +9,7 @@ use std::{
 };
 
 use fs_err::{self as fs, File, OpenOptions, os::unix::fs::OpenOptionsExt};
+use rustix::io::Errno;
 use tenure_platform::blocking::{Thread, spawn_thread};
 
 use crate::permissions::{self, DIR_MODE};
@@ -141,6 +142,39 @@ pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     match fs::hard_link(from, to) {
         Ok(()) => Ok(()),
         Err(_) => copy_file(from, to),
+    }
+}
+
+/// Fails if linking a file in `dir` fails with an error after which RocksDB does not copy it instead.
+/// A directory that takes no new file passes, because its next write reports that better.
+pub(crate) fn probe_hard_link(dir: &Path) -> io::Result<()> {
+    let paths = ["link-probe", "link-probe.new"].map(|name| dir.join(name));
+    let remove_both = || {
+        paths
+            .iter()
+            .try_for_each(|path| remove_file_if_exists(path))
+    };
+
+    let [file, link] = &paths;
+    if remove_both()
+        .and_then(|()| create_private_file(file))
+        .is_err()
+    {
+        return Ok(());
+    }
+    let linked = std::fs::hard_link(file, link);
+    remove_both()?;
+
+    match linked {
+        Err(error)
+            if !matches!(
+                Errno::from_io_error(&error),
+                Some(Errno::OPNOTSUPP | Errno::XDEV)
+            ) =>
+        {
+            Err(failed("link", file, error))
+        }
+        _ => Ok(()),
     }
 }
 

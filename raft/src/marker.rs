@@ -26,6 +26,10 @@ const HAS_LAST: u8 = 1;
 const HAS_VOTE: u8 = 2;
 const VOTE_COMMITTED: u8 = 4;
 
+/// The index in the marker of a node whose leader has contradicted it. No log is this long, so every
+/// release refuses to open the directory.
+pub(crate) const FORKED_INDEX: u64 = u64::MAX;
+
 /// The marker's content.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Mark {
@@ -77,8 +81,8 @@ impl Marker {
         let damaged = |problem: &str| {
             let message = format!(
                 "the log marker {} is {problem}, so the Raft log cannot be verified. Move the \
-                 data directory aside and join the cluster as a new node, or restore a snapshot \
-                 if this is the only node",
+                 data directory aside and join the cluster as a new node, or run `tenure operator \
+                 raft recover` if this is the only node",
                 path.display()
             );
             io::Error::new(io::ErrorKind::InvalidData, message)

@@ -21,8 +21,10 @@ const WORLD_WRITABLE: u32 = 0o002;
 const STICKY: u32 = 0o1000;
 
 /// The entries that a node reads from its data directory.
-const NODE_ENTRIES: [&str; 13] = [
+const NODE_ENTRIES: [&str; 16] = [
     "complete-until",
+    "damaged-log",
+    "damaged-state",
     "fenced",
     "first-members",
     "founder.key",
@@ -33,6 +35,7 @@ const NODE_ENTRIES: [&str; 13] = [
     "marker",
     "node",
     "removed",
+    "repaired",
     "snapshots",
     "state",
 ];

@@ -165,6 +165,7 @@ impl Reads {
         let confirmer = Arc::new(ReadConfirmer {
             raft,
             log,
+            state: state.clone(),
             clock,
             peers,
             timing,

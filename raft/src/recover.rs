@@ -6,7 +6,10 @@
 //! advances the revision past any that the lost writes may have used, and a membership with only
 //! this node. The other members must rejoin as new nodes. The second entry records them, so that the
 //! cluster can [fence] them later.
+//!
+//! It also revives the only member of a cluster when its log has lost data: see [`LogFault`].
 
+mod remains;
 mod removal_check;
 mod replay;
 
@@ -26,16 +29,18 @@ use openraft::{
 use prost::Message;
 use tenure_proto::internal as wire;
 
-use self::replay::{is_suspect, replay};
+pub use self::remains::LogFault;
+use self::replay::is_suspect;
 use crate::{
     batch,
     clock::{SystemClock, WallClock},
     codec, completeness, fence, files,
     identity::{IdentityError, NodeIdentity},
     limits::{FENCE_CLUSTER_VERSION, FORMAT},
-    log::{self, LogError},
+    log::{self, LogError, Salvage},
     node::INITIAL_MEMBERS_FILE,
     removal,
+    repair_record::RepairRecord,
     state::{AppliedInfo, NoObserver},
     storage::{self, Inspection, OpenError},
     txn::Op,
@@ -70,6 +75,13 @@ pub enum RecoverError {
     /// The node is already the only member.
     #[error("this node is already the only member of its cluster: start it normally")]
     AlreadySoleMember,
+    /// The log has lost data, which the node may have promised to other members.
+    #[error(
+        "this node's Raft log is damaged or has lost data, and its cluster has other members. \
+         Recover one of those instead. If the node starts, it has repaired its log: stop it and try \
+         again. Otherwise move its data directory aside and join the cluster as a new node"
+    )]
+    LostWithOtherMembers,
     /// Reading the identity failed.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -100,6 +112,8 @@ pub struct SurvivingNode {
     data_dir: PathBuf,
     identity: NodeIdentity,
     _lock: Option<File>,
+    /// The remains of a log that does not open.
+    salvage: Option<Salvage>,
     vote: Option<Vote>,
     /// The last entry in its state or log.
     last_log_id: LogId,
@@ -138,14 +152,14 @@ impl SurvivingNode {
             io::ErrorKind::WouldBlock => RecoverError::Running,
             _ => error.into(),
         })?;
-        let mut found = storage::inspect(data_dir, identity.cluster_id).await?;
+        let (found, salvage) = remains::inspect(data_dir, &identity).await?;
         let last_log_id = found.last.ok_or(RecoverError::NotMember)?;
-        replay(&mut found, last_log_id).await?;
 
         let is_fenced = fence::file::load(data_dir)?.is_some();
         let is_removed = removal::is_stored(data_dir)?
             || is_leaving(found.membership.membership(), identity.node_id);
-        check_membership(&found, identity.node_id, is_fenced || is_removed)?;
+        let is_out_of_service = is_fenced || is_removed || salvage.is_some();
+        check_membership(&found, identity.node_id, is_out_of_service)?;
 
         let first_revision = batch::first_restored_revision(found.applied.revision)
             .ok_or_else(|| io::Error::other("failed to generate random bytes"))?;
@@ -160,6 +174,7 @@ impl SurvivingNode {
             is_suspect: is_suspect(&found, identity.node_id),
             identity,
             _lock: lock,
+            salvage,
             vote: found.vote,
             last_log_id,
             applied: found.applied,
@@ -221,6 +236,16 @@ impl SurvivingNode {
         self.is_suspect
     }
 
+    /// Returns why the node's log does not open, if it does not.
+    pub fn log_fault(&self) -> Option<LogFault> {
+        self.salvage.as_ref().map(LogFault::from_salvage)
+    }
+
+    /// Returns whether a leader has contradicted the node. That leader's cluster may still run.
+    pub fn is_forked(&self) -> bool {
+        self.log_fault() == Some(LogFault::Forked)
+    }
+
     /// Returns the ID that the recovery will have. There is none below cluster version 7.
     pub fn recovery_id(&self) -> Option<u64> {
         (self.cluster_version >= FENCE_CLUSTER_VERSION).then_some(self.first_revision)
@@ -228,7 +253,10 @@ impl SurvivingNode {
 
     /// Returns whether the recovered cluster will be able to fence the other members.
     pub fn can_fence(&self) -> bool {
-        self.recovery_id().is_some() && self.members.len() > 1 && !self.is_removed
+        self.recovery_id().is_some()
+            && self.members.len() > 1
+            && !self.is_removed
+            && !self.is_forked()
     }
 
     /// Returns a time before which the node has every acknowledged write, in milliseconds since the
@@ -257,11 +285,36 @@ impl SurvivingNode {
     ///
     /// # Errors
     /// Fails on a disk error. The recovery can be retried.
-    pub async fn make_sole_member(self, writes: Vec<Op>) -> Result<(), RecoverError> {
-        let voted_term = self.vote.as_ref().map_or(0, |vote| vote.leader_id.term);
-        let term = self.last_term().max(voted_term) + 1;
+    pub async fn make_sole_member(mut self, writes: Vec<Op>) -> Result<(), RecoverError> {
+        let term = self.highest_term() + 1;
         let entries = self.recovery_entries(term, writes)?;
 
+        // Vote for this node, so that no other candidate gets its vote in this term.
+        let vote = Vote::new(term, self.identity.node_id);
+        match self.salvage.take() {
+            Some(salvage) => self.restart_log(salvage, vote, &entries)?,
+            None => self.extend_log(vote, entries).await?,
+        }
+
+        // Only now can the node no longer count for its old cluster's quorum.
+        completeness::remove(&self.data_dir)?;
+        removal::clear(&self.data_dir)?;
+        Ok(fence::file::remove(&self.data_dir)?)
+    }
+
+    /// Returns the highest term in which the node may have voted or stored an entry.
+    fn highest_term(&self) -> u64 {
+        let voted_term = self.vote.as_ref().map_or(0, |vote| vote.leader_id.term);
+        let marked = self
+            .salvage
+            .as_ref()
+            .and_then(|salvage| salvage.mark()?.last);
+        let marked_term = marked.map_or(0, |last| last.committed_leader_id().term);
+
+        self.last_term().max(voted_term).max(marked_term)
+    }
+
+    async fn extend_log(&self, vote: Vote, entries: Vec<Entry>) -> Result<(), RecoverError> {
         let cluster_id = self.identity.cluster_id;
         let mut log = storage::open(&self.data_dir, cluster_id, Arc::new(NoObserver))
             .await?
@@ -271,21 +324,27 @@ impl SurvivingNode {
             return Err(RecoverError::Changed);
         }
 
-        // Remove the member list saved at join time, so that those members are no longer trusted.
-        files::remove_file_if_exists(&self.data_dir.join(INITIAL_MEMBERS_FILE))?;
-
-        // Vote for this node, so that no other candidate gets its vote in this term.
-        log.save_vote(&Vote::new(term, self.identity.node_id))
-            .await?;
+        self.distrust_initial_members()?;
+        log.save_vote(&vote).await?;
         log.blocking_append(entries)
             .await
             .map_err(io::Error::other)?;
         log.close();
+        Ok(())
+    }
 
-        // Only now can the node no longer count for its old cluster's quorum.
-        completeness::remove(&self.data_dir)?;
-        removal::clear(&self.data_dir)?;
-        Ok(fence::file::remove(&self.data_dir)?)
+    fn restart_log(&self, salvage: Salvage, vote: Vote, entries: &[Entry]) -> io::Result<()> {
+        if !salvage.is_forked() {
+            RepairRecord::load(&self.data_dir)?.record("Raft log");
+        }
+
+        self.distrust_initial_members()?;
+        salvage.restart_log(vote, entries)
+    }
+
+    /// Removes the member list that was saved at join time.
+    fn distrust_initial_members(&self) -> io::Result<()> {
+        files::remove_file_if_exists(&self.data_dir.join(INITIAL_MEMBERS_FILE))
     }
 
     fn record(&self, id: u64) -> wire::Recovery {

@@ -140,6 +140,16 @@ pub(crate) fn open_read_only(dir: &Path) -> Result<DB, rocksdb::Error> {
     DB::open_for_read_only(&inspect_options()?, dir, false)
 }
 
+/// Like [`open_read_only`], but skips unreadable table files and write-ahead records. Each read still
+/// verifies its checksum.
+pub(crate) fn open_damaged(dir: &Path) -> Result<DB, rocksdb::Error> {
+    let mut options = inspect_options()?;
+    options.set_paranoid_checks(false);
+    options.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
+
+    DB::open_for_read_only(&options, dir, false)
+}
+
 /// Returns an empty batch with enough capacity for the contents of large entries, so that they are
 /// not copied again each time that it grows.
 pub(crate) fn batch_for(entries: &[Entry]) -> WriteBatch {
@@ -254,8 +264,8 @@ fn common_options(memtables_per_flush: i32) -> Result<Options, rocksdb::Error> {
     let mut options = Options::default().get_options_from_string(option_string)?;
 
     options.create_if_missing(true);
-    // Verify checksums on every read, and stop writes after a background error. The state exempts
-    // damage that a compaction finds; see `state/integrity.rs`.
+    // Verify checksums on every read, and stop writes after a background error. Damage that a
+    // compaction finds is exempt; see `damage::on_compaction_damage`.
     options.set_paranoid_checks(true);
     // Values are encrypted, so they do not compress.
     options.set_compression_type(DBCompressionType::None);

@@ -5,7 +5,7 @@ use tenure_core::{
     state::{ExpirationHolds, RestoreMarks, SharedTable, key_of},
     types::UnixMillis,
 };
-pub use tenure_raft::recover::{RecoverError, SurvivingNode};
+pub use tenure_raft::recover::{LogFault, RecoverError, SurvivingNode};
 use tenure_raft::txn::Op;
 
 /// Makes `survivor` the only member of its cluster.
@@ -29,11 +29,15 @@ pub async fn recover(survivor: SurvivingNode, hold_expiration: bool) -> Result<(
     survivor.make_sole_member(writes).await
 }
 
-/// Returns whether a recovery holds expiration. It always does for a non-voter and for a fenced or
-/// removed node, because another cluster may be serving. Scripts that recover a voter would never
+/// Returns whether a recovery holds expiration. It always does for a non-voter and for a fenced,
+/// removed or forked node, because another cluster may be serving. Scripts that recover a voter would never
 /// resume it.
 pub fn holds_expiration(survivor: &SurvivingNode, is_requested: bool) -> bool {
-    is_requested || survivor.is_non_voter() || survivor.is_fenced() || survivor.is_removed()
+    is_requested
+        || survivor.is_non_voter()
+        || survivor.is_fenced()
+        || survivor.is_removed()
+        || survivor.is_forked()
 }
 
 /// Writes the only row of an unencrypted table.

@@ -2,18 +2,27 @@
 
 use std::{
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU64},
+    path::PathBuf,
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, atomic::AtomicU64},
     time::{Duration, Instant},
 };
 
 use rocksdb::{DB, Options, WriteBatch};
+use tokio::sync::watch;
 
 use super::{keys, memory::LogCache};
-use crate::{codec, damage::Damage, rocks, types::LogId};
+use crate::{codec, damage::Damage, rocks, state::AppliedInfo, types::LogId};
 
 /// State shared by the handles and the sync thread.
 pub(super) struct Inner {
-    pub(super) db: DB,
+    pub(super) data_dir: PathBuf,
+    /// `None` if the database failed to open. Only a rewrite locks it for writing.
+    pub(super) db: RwLock<Option<DB>>,
+    /// Held by each write outside of the sync thread, and by a rewrite. Raft's threads therefore
+    /// never block on `db`.
+    pub(super) write_gate: Arc<tokio::sync::Mutex<()>>,
+    /// The state's position, once Raft runs.
+    pub(super) applied: OnceLock<watch::Receiver<AppliedInfo>>,
     /// The options that `db` was opened with, which hold its statistics.
     pub(super) options: Options,
     /// `None` if the log is open for reading only.
@@ -27,6 +36,46 @@ pub(super) struct Inner {
 }
 
 impl Inner {
+    /// Returns the state of a log that is open for reading only.
+    pub(super) fn read_only(
+        data_dir: PathBuf,
+        db: Option<DB>,
+        memory: LogCache,
+        synced_at_open: Option<LogId>,
+    ) -> Self {
+        Self {
+            data_dir,
+            db: RwLock::new(db),
+            write_gate: Arc::default(),
+            applied: OnceLock::new(),
+            options: Options::default(),
+            damage: None,
+            memory: Mutex::new(memory),
+            appended_bytes: AtomicU64::default(),
+            sync_timer: SyncTimer::default(),
+            synced_at_open,
+        }
+    }
+
+    /// Runs `access` on the database. Blocks while a rewrite replaces it.
+    pub(super) fn with_db<T, E>(&self, access: impl FnOnce(&DB) -> Result<T, E>) -> io::Result<T>
+    where
+        E: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let db = self.db.read().unwrap_or_else(PoisonError::into_inner);
+        let db = db.as_ref().ok_or_else(super::closed_error)?;
+
+        access(db).map_err(|error| match error.into().downcast() {
+            Ok(io_error) => *io_error,
+            Err(other) => io::Error::other(other),
+        })
+    }
+
+    /// Writes a batch, without an fsync.
+    pub(super) fn write(&self, batch: WriteBatch) -> io::Result<()> {
+        self.with_db(|db| db.write_opt(batch, &rocks::log_write()))
+    }
+
     /// Deletes the entries up to `upto`, without an fsync. Returns whether `upto` is past the last
     /// entry and so becomes the log's last log ID, or `None` if the entries were already purged.
     pub(super) fn delete_prefix(&self, upto: LogId) -> io::Result<Option<bool>> {
@@ -42,9 +91,7 @@ impl Inner {
         {
             return Ok(None);
         }
-        self.db
-            .write_opt(batch, &rocks::log_write())
-            .map_err(io::Error::other)?;
+        self.write(batch)?;
         let beyond_end = memory.last.is_none_or(|last| last.index() < upto.index());
         memory.purge(upto);
         Ok(Some(beyond_end))

@@ -75,6 +75,13 @@ impl LogCache {
         }
     }
 
+    /// Returns the entry at `index` if it is cached.
+    pub fn cached_entry(&self, index: u64) -> Option<Entry> {
+        let position = index.checked_sub(self.first_cached_index())?;
+        let cached = self.recent_entries.get(usize::try_from(position).ok()?)?;
+        Some(cached.entry.clone())
+    }
+
     /// Returns the entries of a fully cached range, up to `bytes_max` but at least one.
     pub fn cached_entries(&self, range: Range<u64>, bytes_max: usize) -> Vec<Entry> {
         let skip = range.start.saturating_sub(self.first_cached_index()) as usize;

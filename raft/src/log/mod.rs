@@ -7,14 +7,20 @@
 //! - [`memory`]: in-memory metadata and the cache of recent entries.
 //! - [`sync`]: the thread that fsyncs and notifies waiters.
 //! - [`open`]: opens the log and detects lost data.
+//! - [`rewrite`]: replaces a damaged database with a copy of its live entries.
+//! - [`integrity`]: finds damage in an open log.
+//! - [`salvage`]: reads what remains of a log that does not open.
 //! - [`sizes`]: tracks entry sizes, for purging by size.
 //! - [`reader`]: reads for replication and apply.
 
 mod inner;
+mod integrity;
 mod keys;
 mod memory;
 mod open;
 mod reader;
+mod rewrite;
+mod salvage;
 mod sizes;
 mod sync;
 #[cfg(test)]
@@ -34,12 +40,16 @@ use tenure_platform::{
 };
 use tokio::sync::oneshot;
 
-pub(crate) use self::open::lock_out_writers;
 use self::{inner::Inner, sync::Job};
 pub use self::{open::LogError, reader::LogReader};
+pub(crate) use self::{
+    open::{dir, is_marked_damaged, lock_out_writers},
+    salvage::{Salvage, WalDamage},
+};
 use crate::{
     codec,
     database_stats::DatabaseStats,
+    marker::FORKED_INDEX,
     rocks,
     types::{Entry, LogId, TypeConfig, Vote},
 };
@@ -98,8 +108,19 @@ impl LogStore {
     }
 
     /// Returns the database's statistics. May block.
-    pub(crate) fn stats(&self) -> Result<DatabaseStats, rocksdb::Error> {
-        DatabaseStats::read(&self.inner.db, &self.inner.options)
+    pub(crate) fn stats(&self) -> io::Result<DatabaseStats> {
+        self.inner
+            .with_db(|db| DatabaseStats::read(db, &self.inner.options))
+    }
+
+    /// Returns the last entry that the log records as committed.
+    pub(crate) fn committed(&self) -> Option<LogId> {
+        self.inner.memory().committed
+    }
+
+    /// Returns the last purged entry.
+    pub(crate) fn purged(&self) -> Option<LogId> {
+        self.inner.memory().purged
     }
 
     /// Returns the last durable vote. This node has granted no later one.
@@ -138,6 +159,14 @@ impl LogStore {
             .await
     }
 
+    /// Like [`Self::mark_reverted`], for a log whose entry `committed` a leader has contradicted. It
+    /// records an index that no append or purge can reach.
+    pub(crate) async fn mark_forked(&self, committed: LogId) -> io::Result<()> {
+        let term = committed.committed_leader_id().term;
+        self.mark_reverted(LogId::new(term.into(), FORKED_INDEX))
+            .await
+    }
+
     /// Makes all earlier writes durable. The commit index is otherwise synced only with an append.
     pub async fn sync(&self) -> io::Result<()> {
         self.run_job(|done| Job::Sync { done }).await
@@ -166,16 +195,22 @@ impl LogStore {
     fn write_entries(&self, entries: Vec<Entry>) -> io::Result<Option<LogId>> {
         let mut batch = rocks::batch_for(&entries);
         let mut sizes = Vec::with_capacity(entries.len());
-        let mut expected = self.inner.memory().last.map(|last| last.index() + 1);
+        let mut previous = self.inner.memory().last;
         for entry in &entries {
             let index = entry.log_id.index();
-            if expected.is_some_and(|expected| expected != index) {
+            if previous.is_some_and(|previous| previous.index() + 1 != index) {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidInput,
                     format!("append of entry {index} would leave a hole in the log"),
                 ));
             }
-            expected = Some(index + 1);
+            if previous > Some(entry.log_id) {
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidInput,
+                    format!("entry {index} has an earlier term than the entry before it"),
+                ));
+            }
+            previous = Some(entry.log_id);
 
             let bytes = codec::encode_entry(entry);
             batch.put(keys::entry(index), &bytes);
@@ -183,10 +218,7 @@ impl LogStore {
         }
 
         if !entries.is_empty() {
-            self.inner
-                .db
-                .write_opt(batch, &rocks::log_write())
-                .map_err(io::Error::other)?;
+            self.inner.write(batch)?;
         }
         let appended: usize = sizes.iter().sum();
         self.inner
@@ -218,6 +250,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = *vote;
+        if let Some(saved) = self.vote()
+            && vote.leader_id.term < saved.leader_id.term
+        {
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                format!("vote {vote} is older than the saved vote {saved}"),
+            ));
+        }
+
         self.run_job(|done| Job::Vote { vote, done }).await
     }
 
@@ -230,11 +271,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             Some(id) => batch.put(keys::COMMITTED, prost::Message::encode_to_vec(id)),
             None => batch.delete(keys::COMMITTED),
         }
-        self.inner
-            .db
-            .write_opt(batch, &rocks::log_write())
-            .map_err(io::Error::other)?;
+
+        let gate = self.inner.write_gate.lock().await;
+        self.inner.write(batch)?;
         self.inner.memory().committed = committed;
+        drop(gate);
+
         pause_point("raft saved the commit index").await;
         Ok(())
     }
@@ -248,13 +290,18 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + openraft::OptionalSend,
         I::IntoIter: openraft::OptionalSend,
     {
-        let last = self.write_entries(entries.into_iter().collect())?;
+        let entries = entries.into_iter().collect();
+
+        let gate = self.inner.write_gate.lock().await;
+        let last = self.write_entries(entries)?;
         if let Err(job) = self.sync.jobs.send(Job::Append {
             last,
             done: callback,
         }) {
             job.reject(closed_error);
         }
+        drop(gate);
+
         pause_point("raft appended entries").await;
         Ok(())
     }
@@ -264,6 +311,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        let _gate = self.inner.write_gate.lock().await;
         let Some(beyond_end) = self.inner.delete_prefix(upto)? else {
             return Ok(());
         };

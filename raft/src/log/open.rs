@@ -3,11 +3,11 @@
 
 use std::{
     io,
-    path::Path,
-    sync::{Arc, Mutex, atomic::AtomicU64},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, OnceLock, RwLock, atomic::AtomicU64},
 };
 
-use fs_err::File;
+use fs_err::{File, OpenOptions, os::unix::fs::OpenOptionsExt};
 use rocksdb::{DB, Options};
 use rustix::{
     fs::{FlockOperation, fcntl_lock},
@@ -18,7 +18,7 @@ use tenure_proto::internal;
 use thiserror::Error;
 
 use super::{
-    Inner, LogReader, LogStore, SyncHandle, inner::SyncTimer, keys, memory::LogCache,
+    Inner, LogReader, LogStore, SyncHandle, inner::SyncTimer, keys, memory::LogCache, rewrite,
     sync::SyncThread,
 };
 use crate::{
@@ -26,15 +26,18 @@ use crate::{
     damage::{self, Damage},
     database_dir, files,
     limits::FORMAT,
-    marker::{Mark, Marker},
+    marker::{FORKED_INDEX, Mark, Marker},
     rocks,
-    types::{Entry, LogId},
+    types::{Entry, LogId, Vote},
 };
 
 pub(super) const LOG_DIR: &str = "log";
 pub(super) const MARKER_FILE: &str = "marker";
 /// The file that RocksDB locks while a database is open for writing.
-const LOCK_FILE: &str = "LOCK";
+pub(super) const LOCK_FILE: &str = "LOCK";
+
+const ONLY_NODE_ADVICE: &str = "If this is the only node, run `tenure operator raft recover` instead: \
+                                see docs/operations/damaged-nodes.md#repair-a-single-node";
 
 /// An error from opening the log.
 #[derive(Debug, Error)]
@@ -44,7 +47,7 @@ pub enum LogError {
     #[error(
         "the Raft log is shorter than it was: it was durable up to index {marker}, and now ends at \
          {}. The disk lost data, or this is an older copy of the data directory. Move the \
-         directory aside and join the cluster as a new node",
+         directory aside and join the cluster as a new node. {ONLY_NODE_ADVICE}",
         found.map_or_else(|| "nothing".to_owned(), |found| found.to_string())
     )]
     Shorter {
@@ -56,12 +59,20 @@ pub enum LogError {
     /// The fsynced vote is missing. Voting again could elect two leaders in one term.
     #[error(
         "this node's Raft vote was lost; move the data directory aside and join the cluster as a \
-         new node"
+         new node. {ONLY_NODE_ADVICE}"
     )]
     VoteLost,
+    /// A leader has contradicted a committed entry. The node must not serve its history.
+    #[error(
+        "this node stopped because its leader's log contradicts an entry that it has committed. Keep \
+         this data directory, which may have the only copy of acknowledged writes, and join the \
+         cluster as a new node. See docs/operations/damaged-nodes.md#the-leader-contradicts-a-node"
+    )]
+    Forked,
     /// The entry at the marker's index differs from the one that was fsynced.
     #[error(
-        "the log entry at index {index} has term {found}, but the marker records term {marker}"
+        "the log entry at index {index} has term {found}, but the marker records term {marker}. Move \
+         the data directory aside and join the cluster as a new node. {ONLY_NODE_ADVICE}"
     )]
     Mismatch {
         /// Index of the entry.
@@ -73,7 +84,8 @@ pub enum LogError {
     },
     /// The log exists, but there is no marker to check it against.
     #[error(
-        "the log marker is missing; move the data directory aside and join the cluster as a new node"
+        "the log marker is missing; move the data directory aside and join the cluster as a new \
+         node. {ONLY_NODE_ADVICE}"
     )]
     MarkerMissing,
     /// Data is undecodable or was written by a newer version.
@@ -87,8 +99,23 @@ pub enum LogError {
     Rocks(#[from] rocksdb::Error),
 }
 
+impl LogError {
+    /// Returns whether the log lacks something that was durable, or cannot prove otherwise.
+    pub(crate) fn is_loss(&self) -> bool {
+        match self {
+            Self::Shorter { .. } | Self::VoteLost | Self::Mismatch { .. } | Self::MarkerMissing => {
+                true
+            }
+            // The marker is corrupt.
+            Self::Io(error) => error.kind() == io::ErrorKind::InvalidData,
+            Self::Forked | Self::Codec(_) | Self::Rocks(_) => false,
+        }
+    }
+}
+
 impl LogStore {
-    /// Opens the log in a data directory, or creates an empty one. Fails if durable data was lost.
+    /// Opens the log in a data directory, or creates an empty one. Fails if durable data was lost,
+    /// but only after RocksDB has discarded the rest of a damaged write-ahead file.
     pub fn open(data_dir: &Path) -> Result<Self, LogError> {
         Self::open_with(data_dir, &rocks::log_options()?)
     }
@@ -108,6 +135,7 @@ impl LogStore {
         };
 
         files::create_private_dir(&log_path)?;
+        rewrite::clean_up(&log_path)?;
         database_dir::check_other_files(&log_path)?;
 
         let mut options = options.clone();
@@ -117,7 +145,7 @@ impl LogStore {
 
         check_or_write_format(&db, &marker)?;
         let mut memory = load(&db)?;
-        check_against_marker(&db, &memory, marker.mark())?;
+        check_against_marker(Some(&db), &memory, marker.mark())?;
 
         let size_properties = [
             "rocksdb.estimate-live-data-size",
@@ -133,7 +161,10 @@ impl LogStore {
         }
 
         let inner = Arc::new(Inner {
-            db,
+            data_dir: data_dir.to_owned(),
+            db: RwLock::new(Some(db)),
+            write_gate: Arc::default(),
+            applied: OnceLock::new(),
             options,
             damage: Some(damage),
             memory: Mutex::new(memory),
@@ -157,50 +188,78 @@ impl LogStore {
 }
 
 impl LogReader {
-    /// Opens an existing log without writing anything. Fails if durable data was lost.
+    /// Opens a log without writing anything. A missing one is empty. Fails if durable data was lost.
     pub(crate) fn open_read_only(data_dir: &Path) -> Result<Self, LogError> {
         let marker_path = data_dir.join(MARKER_FILE);
-        if !fs_err::exists(&marker_path)? {
+        let db_path = rewrite::database_path(&data_dir.join(LOG_DIR))?;
+
+        let mark = if fs_err::exists(&marker_path)? {
+            Marker::read(&marker_path)?
+        } else if database_dir::has_database_files(&db_path)? {
             return Err(LogError::MarkerMissing);
-        }
-        let mark = Marker::read(&marker_path)?;
+        } else {
+            Mark::default()
+        };
+        reject_forked(mark)?;
 
-        let options = rocks::inspect_options()?;
-        let db = DB::open_for_read_only(&options, data_dir.join(LOG_DIR), false)?;
-        if let Some(format) = db.get(keys::FORMAT)? {
-            check_format(&format)?;
-        }
-        let memory = load(&db)?;
-        check_against_marker(&db, &memory, mark)?;
+        let mut db = None;
+        let mut memory = LogCache::default();
+        if fs_err::exists(db_path.join("CURRENT"))? {
+            database_dir::reject_false_wal(&db_path)?;
 
-        Ok(Self::new(Arc::new(Inner {
-            db,
-            options,
-            damage: None,
-            memory: Mutex::new(memory),
-            appended_bytes: AtomicU64::default(),
-            sync_timer: SyncTimer::default(),
-            synced_at_open: mark.last,
-        })))
+            let opened = db.insert(rocks::open_read_only(&db_path)?);
+            if let Some(format) = opened.get(keys::FORMAT)? {
+                check_format(&format)?;
+            }
+            memory = load(opened)?;
+        }
+        check_against_marker(db.as_ref(), &memory, mark)?;
+
+        let inner = Inner::read_only(data_dir.to_owned(), db, memory, mark.last);
+        Ok(Self::new(Arc::new(inner)))
     }
 }
 
-/// Fails if damage that an earlier process found is still there. Otherwise makes compactions record
-/// new damage, which stops the node.
+/// Loads the damage that an earlier process found, and makes compactions record new damage. The log
+/// keeps accepting writes until it is repaired.
 fn watch_for_damage(log_path: &Path, options: &mut Options) -> Result<Arc<Damage>, LogError> {
     let damage = Arc::new(Damage::load(log_path)?);
-    if damage.is_found() {
-        damage::verify_checksums(&rocks::open_read_only(log_path)?)?;
-        damage.clear()?;
-    }
 
     let listener = Arc::clone(&damage);
     damage::on_compaction_damage(options, move |error| {
         listener.record(&error);
-        false
+        true
     });
 
     Ok(damage)
+}
+
+/// Returns the directory of a data directory's log.
+pub(crate) fn dir(data_dir: &Path) -> PathBuf {
+    data_dir.join(LOG_DIR)
+}
+
+/// Returns whether damage was found in a data directory's log.
+pub(crate) fn is_marked_damaged(data_dir: &Path) -> bool {
+    dir(data_dir).join(damage::FILE).exists()
+}
+
+/// Takes the lock of a closed log, as RocksDB does, until the returned file is closed.
+pub(super) fn lock_exclusively(log_dir: &Path) -> io::Result<File> {
+    let file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .mode(0o600)
+        .open(log_dir.join(LOCK_FILE))?;
+
+    match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => Ok(file),
+        Err(Errno::AGAIN | Errno::ACCESS) => Err(io::Error::new(
+            io::ErrorKind::WouldBlock,
+            format!("another process is using {}", log_dir.display()),
+        )),
+        Err(error) => Err(files::failed("lock", file.path(), error.into())),
+    }
 }
 
 /// Keeps other processes from opening the log until the returned file is closed. Fails with
@@ -225,12 +284,12 @@ fn check_or_write_format(db: &DB, marker: &Marker) -> Result<(), LogError> {
         return check_format(&format);
     }
 
-    check_against_marker(db, &LogCache::default(), marker.mark())?;
+    check_against_marker(None, &LogCache::default(), marker.mark())?;
     db.put(keys::FORMAT, FORMAT.to_be_bytes())?;
     Ok(db.flush_wal(true)?)
 }
 
-fn check_format(bytes: &[u8]) -> Result<(), LogError> {
+pub(super) fn check_format(bytes: &[u8]) -> Result<(), LogError> {
     let found = <[u8; 4]>::try_from(bytes).map_err(|_| CodecError::Undecodable {
         what: "log format version",
         reason: format!("{} bytes", bytes.len()),
@@ -238,24 +297,27 @@ fn check_format(bytes: &[u8]) -> Result<(), LogError> {
     Ok(codec::check_format("log", u32::from_be_bytes(found))?)
 }
 
+/// Reads the log ID that is stored under `key`.
+pub(super) fn read_log_id(db: &DB, key: &[u8]) -> Result<Option<LogId>, LogError> {
+    let Some(bytes) = db.get(key)? else {
+        return Ok(None);
+    };
+    let id = codec::decode::<internal::LogId>("log id", bytes.as_slice())?;
+    Ok(Some(codec::log_id_from_proto(&id)))
+}
+
+pub(super) fn read_vote(db: &DB) -> Result<Option<Vote>, LogError> {
+    let Some(bytes) = db.get(keys::VOTE)? else {
+        return Ok(None);
+    };
+    let vote = codec::decode::<internal::Vote>("vote", bytes.as_slice())?;
+    Ok(Some(codec::vote_from_proto(&vote)))
+}
+
 /// Loads the in-memory state from the database.
 fn load(db: &DB) -> Result<LogCache, LogError> {
-    let log_id = |key| -> Result<Option<LogId>, LogError> {
-        let Some(bytes) = db.get(key)? else {
-            return Ok(None);
-        };
-        let id = codec::decode::<internal::LogId>("log id", bytes.as_slice())?;
-        Ok(Some(codec::log_id_from_proto(&id)))
-    };
-
-    let vote = match db.get(keys::VOTE)? {
-        Some(bytes) => {
-            let vote = codec::decode::<internal::Vote>("vote", bytes.as_slice())?;
-            Some(codec::vote_from_proto(&vote))
-        }
-        None => None,
-    };
-    let purged = log_id(keys::PURGED)?;
+    let vote = read_vote(db)?;
+    let purged = read_log_id(db, keys::PURGED)?;
 
     let mut entries = db.raw_iterator();
     entries.seek_for_prev(keys::ENTRIES_END);
@@ -266,7 +328,7 @@ fn load(db: &DB) -> Result<LogCache, LogError> {
 
     Ok(LogCache::new(
         vote,
-        log_id(keys::COMMITTED)?,
+        read_log_id(db, keys::COMMITTED)?,
         purged,
         // Dropping files in a purge can resurrect deleted entries below the purge point.
         newest.filter(|newest| purged.is_none_or(|purged| newest.index() > purged.index())),
@@ -284,8 +346,17 @@ fn current_entry(entries: &rocksdb::DBRawIterator<'_>) -> Result<Option<Entry>, 
     }
 }
 
-/// Rejects a log that is behind its marker.
-fn check_against_marker(db: &DB, memory: &LogCache, mark: Mark) -> Result<(), LogError> {
+fn reject_forked(mark: Mark) -> Result<(), LogError> {
+    match mark.last {
+        Some(last) if last.index() == FORKED_INDEX => Err(LogError::Forked),
+        _ => Ok(()),
+    }
+}
+
+/// Rejects a log that is behind its marker. An empty log needs no database.
+fn check_against_marker(db: Option<&DB>, memory: &LogCache, mark: Mark) -> Result<(), LogError> {
+    reject_forked(mark)?;
+
     if let Some(marker_value) = mark.last {
         let found = memory.last.map(|last| last.index());
         if found.is_none_or(|found| found < marker_value.index()) {
@@ -296,7 +367,9 @@ fn check_against_marker(db: &DB, memory: &LogCache, mark: Mark) -> Result<(), Lo
         }
 
         let purged = memory.purged.map(|purged| purged.index());
-        if purged.is_none_or(|purged| purged < marker_value.index()) {
+        if let Some(db) = db
+            && purged.is_none_or(|purged| purged < marker_value.index())
+        {
             let bytes = db
                 .get(keys::entry(marker_value.index()))?
                 .ok_or(LogError::Shorter {

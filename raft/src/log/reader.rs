@@ -6,16 +6,18 @@ use std::{
     io,
     ops::{Bound, Range, RangeBounds},
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use openraft::{
-    OptionalSend,
+    EntryPayload, OptionalSend,
     errors::LeaderChanged,
     storage::{LeaderBoundedStreamError, RaftLogReader},
     type_config::alias::LeaderIdOf,
 };
+use rocksdb::DB;
 use tenure_platform::{blocking::spawn_blocking, limit};
 
 use super::{Inner, keys};
@@ -26,10 +28,13 @@ use crate::{
     types::{Entry, LogId, TypeConfig, Vote},
 };
 
+/// The time between a follower's attempts to get an entry that awaits its repair.
+const UNREADABLE_RETRY_DELAY: Duration = Duration::from_millis(500);
+
 /// Reads entries and the vote. Cheap to clone.
 #[derive(Clone)]
 pub struct LogReader {
-    inner: Arc<Inner>,
+    pub(super) inner: Arc<Inner>,
 }
 
 /// The ends of a log, and its vote.
@@ -61,8 +66,12 @@ impl LogReader {
 
     /// Returns whether the database has an entry at `index`. Blocks.
     pub(crate) fn is_stored(&self, index: u64) -> io::Result<bool> {
-        let stored = self.inner.db.get_pinned(keys::entry(index));
-        Ok(stored.map_err(io::Error::other)?.is_some())
+        self.inner
+            .with_db(|db| {
+                db.get_pinned(keys::entry(index))
+                    .map(|found| found.is_some())
+            })
+            .inspect_err(|error| self.inner.record_if_damage(error))
     }
 
     /// Returns the stored entries from the start of `range`, up to `bytes_max` but at least one.
@@ -79,14 +88,21 @@ impl LogReader {
         }
         let inner = Arc::clone(&self.inner);
         spawn_blocking(move || {
-            read_disk(&inner, range, bytes_max).inspect_err(|error| {
-                if let Some(damage) = inner.damage.as_ref().filter(|_| is_damage(error)) {
-                    damage.record(error);
+            match inner.with_db(|db| read_disk(&inner, db, range.clone(), bytes_max)) {
+                Err(error) if is_damage(&error) => {
+                    inner.record_if_damage(&error);
+                    read_singly(&inner, range, bytes_max)
                 }
-            })
+                read => read,
+            }
         })
         .await
         .map_err(io::Error::other)?
+    }
+
+    fn is_applied(&self, index: u64) -> bool {
+        let applied = self.inner.applied.get();
+        applied.is_some_and(|applied| applied.borrow().index >= index.max(1))
     }
 
     fn vote(&self) -> Option<Vote> {
@@ -126,7 +142,15 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read(start..end, limit!(APPEND_BYTES_MAX)).await
+        match self.read(start..end, limit!(APPEND_BYTES_MAX)).await {
+            // An error would stop Raft. It sends an empty request instead, until the repair ends this
+            // replication and the follower gets a snapshot.
+            Err(error) if is_damage(&error) && self.is_applied(start) => {
+                tokio::time::sleep(UNREADABLE_RETRY_DELAY).await;
+                Ok(Vec::new())
+            }
+            read => read,
+        }
     }
 
     async fn entries_stream<RB>(
@@ -196,7 +220,12 @@ fn to_range(range: &impl RangeBounds<u64>) -> Range<u64> {
 }
 
 /// Reads the uncached part of `range`. If `bytes_max` is unlimited, also returns the cached part.
-fn read_disk(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
+fn read_disk(
+    inner: &Inner,
+    db: &DB,
+    range: Range<u64>,
+    bytes_max: usize,
+) -> io::Result<Vec<Entry>> {
     let (mut on_disk, range, in_memory) = {
         let memory = inner.memory();
         let range = memory.clamp(range);
@@ -216,7 +245,7 @@ fn read_disk(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result<V
 
         // Create the iterator under the lock, so that it is consistent with the cache.
         (
-            inner.db.raw_iterator(),
+            db.raw_iterator(),
             range.start..range.end.min(first_cached),
             in_memory,
         )
@@ -244,6 +273,52 @@ fn read_disk(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result<V
 
     entries.extend(in_memory);
     Ok(entries)
+}
+
+/// Reads `range` with one lookup for each entry. Unlike a scan, a lookup reads only the files that can
+/// hold its key, so damage to other entries does not fail it. If `bytes_max` is limited, returns the
+/// entries before the first unreadable one.
+fn read_singly(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
+    let range = inner.memory().clamp(range);
+    let mut entries = Vec::new();
+    let mut bytes = 0;
+
+    for index in range {
+        let cached = inner.memory().cached_entry(index);
+        let read = cached.map_or_else(|| inner.read_entry(index), Ok);
+        let entry = match read {
+            Err(_) if !entries.is_empty() && bytes_max != usize::MAX => break,
+            read => read?,
+        };
+
+        if let EntryPayload::Normal(command) = &entry.payload {
+            bytes += command.0.len();
+        }
+        if !entries.is_empty() && bytes > bytes_max {
+            break;
+        }
+        entries.push(entry);
+    }
+
+    Ok(entries)
+}
+
+impl Inner {
+    /// Looks up an entry in the database. Blocks.
+    pub(super) fn read_encoded(&self, index: u64) -> io::Result<Vec<u8>> {
+        self.with_db(|db| db.get(keys::entry(index)))?
+            .ok_or_else(|| missing_entry_error(index))
+    }
+
+    pub(super) fn read_entry(&self, index: u64) -> io::Result<Entry> {
+        Ok(codec::decode_entry(self.read_encoded(index)?.into())?)
+    }
+
+    fn record_if_damage(&self, error: &io::Error) {
+        if let Some(damage) = self.damage.as_ref().filter(|_| is_damage(error)) {
+            damage.record(error);
+        }
+    }
 }
 
 fn missing_entry_error(index: u64) -> io::Error {

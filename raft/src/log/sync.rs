@@ -17,9 +17,9 @@ use tenure_platform::{
     blocking::{JobReceiver, simulated_fsync},
     reached,
 };
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedMutexGuard, oneshot};
 
-use super::{Inner, keys};
+use super::{Inner, keys, rewrite};
 use crate::{
     codec,
     limits::LOG_SYNC_JOBS_MAX,
@@ -53,6 +53,11 @@ pub(super) enum Job {
     /// Record in the marker an acknowledged entry that the log has lost, so that the log fails to
     /// open from now on.
     MarkReverted { acknowledged: LogId, done: Done },
+    /// Replace the database with a copy of its live entries.
+    Rewrite {
+        gate: OwnedMutexGuard<()>,
+        done: Done,
+    },
     /// Exit the thread.
     Stop,
 }
@@ -66,6 +71,7 @@ impl Job {
             | Self::Sync { done }
             | Self::Truncate { done, .. }
             | Self::Purge { done, .. }
+            | Self::Rewrite { done, .. }
             | Self::MarkReverted { done, .. } => {
                 reply(done, Err(error()));
             }
@@ -160,9 +166,7 @@ impl SyncThread {
         if let Some(vote) = &batch.vote {
             let bytes = codec::vote_to_proto(vote).encode_to_vec();
             self.inner
-                .db
-                .put_opt(keys::VOTE, bytes, &rocks::log_write())
-                .map_err(io::Error::other)?;
+                .with_db(|db| db.put_opt(keys::VOTE, bytes, &rocks::log_write()))?;
             fail::fail_point!("vote::before_sync");
         }
 
@@ -204,9 +208,9 @@ impl SyncThread {
     async fn sync(&mut self, mark: Mark) -> io::Result<()> {
         self.inner.sync_timer.set(Some(Instant::now()));
         simulated_fsync().await;
-        let result = match self.inner.db.flush_wal(true) {
+        let result = match self.inner.with_db(|db| db.flush_wal(true)) {
             Ok(()) => self.set_marker(mark).await,
-            Err(error) => Err(io::Error::other(error)),
+            Err(error) => Err(error),
         };
         self.inner.sync_timer.set(None);
         result
@@ -246,8 +250,24 @@ impl SyncThread {
                 self.failed = Some("the log has lost acknowledged entries".to_owned());
                 reply(done, result);
             }
+            Job::Rewrite { gate, done } => {
+                let result = self.rewrite().await;
+                drop(gate);
+                reply(done, result);
+            }
             other => other.reject(super::closed_error),
         }
+    }
+
+    /// Replaces the database. A failure to copy it, as on a full disk, leaves the log usable.
+    async fn rewrite(&mut self) -> io::Result<()> {
+        if let Some(failure) = &self.failed {
+            return Err(io::Error::other(failure.clone()));
+        }
+
+        rewrite::copy_live_entries(&self.inner)?;
+        self.run_unless_failed(async |thread| rewrite::switch_to_copy(&thread.inner))
+            .await
     }
 
     /// Truncates the log. The marker is lowered first, so a crash in between leaves a log that is
@@ -276,10 +296,7 @@ impl SyncThread {
         batch.delete_range(keys::entry(next).as_slice(), keys::ENTRIES_END);
         // Hold the lock, so that readers see the database and the cache change together.
         let mut memory = self.inner.memory();
-        self.inner
-            .db
-            .write_opt(batch, &rocks::log_write())
-            .map_err(io::Error::other)?;
+        self.inner.write(batch)?;
         memory.truncate(keep);
         Ok(())
     }
@@ -294,12 +311,10 @@ impl SyncThread {
         // Drop whole files without waiting for a compaction. Unlike `delete_range`, this call
         // includes its end key.
         self.inner
-            .db
-            .delete_file_in_range(keys::entry(0), keys::entry(upto.index()))
-            .map_err(io::Error::other)?;
+            .with_db(|db| db.delete_file_in_range(keys::entry(0), keys::entry(upto.index())))?;
         // Release the write-ahead log as well, which RocksDB keeps until the memtable is flushed.
         // On a node with few writes that would take months.
-        rocks::flush_log_unless_behind(&self.inner.db).map_err(io::Error::other)?;
+        self.inner.with_db(rocks::flush_log_unless_behind)?;
         fail::fail_point!("purge::after");
         reached("log purged");
         Ok(())

@@ -227,8 +227,7 @@ async fn missing_marker_and_newer_format_are_rejected() {
     let dir = TempDir::new().unwrap();
     let mut log = open(dir.path());
     append(&mut log, 1, 0..2).await;
-    log.inner
-        .db
+    log.db()
         .put(keys::FORMAT, (FORMAT + 1).to_be_bytes())
         .unwrap();
     log.close();
@@ -280,7 +279,7 @@ async fn holes_are_rejected_and_reported() {
     assert!(log.blocking_append([entry(1, 4, 1)]).await.is_err());
     log.close();
     let mut log = open(dir.path());
-    log.inner.db.delete(keys::entry(1)).unwrap();
+    log.db().delete(keys::entry(1)).unwrap();
     let read = log.get_log_reader().await.try_get_log_entries(..).await;
     assert_eq!(read.unwrap_err().kind(), io::ErrorKind::InvalidData);
 }
@@ -302,10 +301,10 @@ async fn log_with_table_file(dir: &Path) -> LogStore {
     for start in [0, 10, 20] {
         append(&mut log, 1, start..start + 10).await;
         let (first, last) = (keys::entry(start), keys::entry(start + 9));
-        log.inner.db.flush().unwrap();
-        log.inner.db.compact_range(Some(first), Some(last));
+        log.db().flush().unwrap();
+        log.db().compact_range(Some(first), Some(last));
     }
-    let files = log.inner.db.live_files().unwrap();
+    let files = log.db().live_files().unwrap();
     let ends_at_19 = |file: &rocksdb::LiveFile| {
         file.level > 0 && file.end_key.as_deref() == Some(&keys::entry(19)[..])
     };
@@ -323,37 +322,24 @@ async fn purge_keeps_a_live_entry_at_the_end_of_a_table_file() {
     assert_eq!(terms_and_indexes(&mut open(dir.path())).await, expected);
 }
 
-impl LogStore {
-    /// Deletes one entry from the database, to damage the log.
-    pub(crate) fn delete_entry(&self, index: u64) {
-        self.inner.db.delete(keys::entry(index)).unwrap();
+/// A log's open database.
+pub(crate) struct OpenDb<'a>(std::sync::RwLockReadGuard<'a, Option<rocksdb::DB>>);
+
+impl std::ops::Deref for OpenDb<'_> {
+    type Target = rocksdb::DB;
+
+    fn deref(&self) -> &rocksdb::DB {
+        self.0.as_ref().unwrap()
     }
 }
 
-#[tokio::test]
-async fn a_log_with_known_damage_opens_only_once_its_tables_verify() {
-    let dir = TempDir::new().unwrap();
-    let mut log = open(dir.path());
-    let entries = (1..=9).map(|index| entry(1, index, 64 << 10));
-    log.blocking_append(entries).await.unwrap();
-    log.inner.db.flush().unwrap();
-    log.close();
+impl LogStore {
+    pub(crate) fn db(&self) -> OpenDb<'_> {
+        OpenDb(self.inner.db.read().unwrap())
+    }
 
-    let log_dir = dir.path().join(LOG_DIR);
-    let names = files::names_in(&log_dir).unwrap();
-    let table = log_dir.join(names.iter().find(|name| name.ends_with(".sst")).unwrap());
-    let intact = fs::read(&table).unwrap();
-    let mut damaged = intact.clone();
-    damaged[intact.len() / 2] ^= 1;
-    fs::write(&table, damaged).unwrap();
-
-    let mut reader = open(dir.path()).get_log_reader().await;
-    reader.try_get_log_entries(..).await.unwrap_err();
-    drop(reader);
-
-    let error = LogStore::open(dir.path()).err().unwrap();
-    assert!(error.to_string().contains("checksum"), "{error}");
-
-    fs::write(&table, intact).unwrap();
-    assert_eq!(terms_and_indexes(&mut open(dir.path())).await.len(), 9);
+    /// Deletes one entry from the database, to damage the log.
+    pub(crate) fn delete_entry(&self, index: u64) {
+        self.db().delete(keys::entry(index)).unwrap();
+    }
 }

@@ -246,7 +246,7 @@ impl Network {
         let problem = match &result {
             Ok(matched) if self.append_class == TrafficClass::Log => {
                 progress.acknowledge(target, vote, *matched);
-                let too_slow = matched.is_some_and(|id| progress.blocks_purge(id.index()));
+                let too_slow = progress.blocks_purge(*matched);
                 too_slow.then_some("the follower is too far behind and needs a snapshot")
             }
             Err(AppendError::Conflict { log_id, .. }) => progress

@@ -36,7 +36,7 @@ impl Core {
 impl Node {
     /// Spawns the background tasks. They stop with the node, or when it is fenced.
     pub(super) fn start_background_tasks(&self) {
-        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 22] = [
+        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 24] = [
             |node| Box::pin(async move { node.campaign_after_restart().await }),
             |node| Box::pin(async move { node.run_watchdog().await }),
             |node| {
@@ -66,6 +66,8 @@ impl Node {
             },
             |node| Box::pin(async move { node.replace_stale_snapshots().await }),
             |node| Box::pin(async move { node.replace_rejected_snapshots().await }),
+            |node| Box::pin(async move { node.repair_damaged_log().await }),
+            |node| Box::pin(async move { node.reread_damaged_state().await }),
             |node| Box::pin(async move { node.hand_over_while_suspect().await }),
             |node| Box::pin(async move { node.run_state_scans().await }),
             |node| Box::pin(async move { node.run_state_checks().await }),

@@ -18,12 +18,14 @@ mod fencing;
 mod frozen;
 #[doc(hidden)]
 pub mod fuzz;
+mod history_check;
 mod init_status;
 mod join;
 mod join_gate;
 mod join_token;
 mod leadership_transfer;
 mod lifecycle;
+mod lost_history;
 mod member_health;
 mod membership;
 mod names;
@@ -31,6 +33,7 @@ mod peer;
 mod polling;
 mod quorum;
 mod removal;
+mod repair;
 mod restore;
 mod roles;
 mod sample;
@@ -94,6 +97,7 @@ use crate::{
     options::Timing,
     peers::{PeerChannel, PeerError, Peers},
     reads::{Consistency, ReadError, Reads, to_read_error},
+    repair_record::RepairRecord,
     state::{AppliedInfo, ApplyObserver, State, StateError, StateMachine},
     storage::OpenError,
     tls::PeerTlsOptions,
@@ -223,6 +227,8 @@ pub(crate) struct Shared {
     found_cluster: AtomicBool,
     unsealed: AtomicBool,
     transferring: AtomicBool,
+    /// Set once a leader has contradicted a committed entry: see [`lost_history`].
+    is_forked: AtomicBool,
     active: ArcSwapOption<Active>,
     proposed: SharedProposedCounts,
     /// Serializes activations. Holds the previous sequencer, which may still be proposing after it
@@ -268,6 +274,7 @@ pub(crate) struct Core {
     raft: Raft<TypeConfig, StateMachine>,
     log: LogStore,
     state: State,
+    repairs: Arc<RepairRecord>,
     clock: Arc<ClusterClock>,
     reads: Reads,
     started: Instant,
@@ -369,7 +376,7 @@ impl Node {
             let now_ms = self.frozen_time_ms().ok_or(ReadError::NoLeader)?;
             return Ok((self.view()?, now_ms));
         };
-        if self.is_disk_stalled() {
+        if self.is_disk_stalled() || self.is_forked() {
             return Err(ReadError::NoLeader);
         }
         let began = (consistency == Consistency::Quorum).then(|| core.clock.boottime());

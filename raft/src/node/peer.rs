@@ -45,6 +45,7 @@ impl PeerHandler for Node {
             core.started.elapsed() > self.shared.config.timing.lease()
                 && !self.watchdog().has_just_resigned()
                 && !self.shared.stop.is_cancelled()
+                && !self.is_forked()
         })
     }
 
@@ -70,26 +71,12 @@ impl PeerHandler for Node {
         })
     }
 
-    /// Stops the node permanently. Having lost log entries, it may have lost votes as well, so it
-    /// must never again vote or count toward a quorum.
     fn log_reverted(&self, acknowledged: LogId) {
-        let Some(core) = self.core() else { return };
-        core.raft.runtime_config().elect(false);
-        tracing::error!(
-            acknowledged = acknowledged.index(),
-            found = core.log.last_index(),
-            "stopping: the Raft log lacks entries that this node acknowledged, so its data \
-             directory is an older copy. Move it aside and join the cluster as a new node"
-        );
-        let log = core.log.clone();
-        let stop = self.shared.stop.clone();
-        // Spawn a task, so that the log is marked even if the leader's request is cancelled.
-        tokio::spawn(async move {
-            if let Err(error) = log.mark_reverted(acknowledged).await {
-                tracing::error!(%error, "failed to mark the Raft log as incomplete");
-            }
-            stop.cancel();
-        });
+        self.stop_reverted(acknowledged);
+    }
+
+    fn accepts_history(&self, leader: Vote, ids: &mut dyn Iterator<Item = LogId>) -> bool {
+        self.check_leader_history(leader, ids)
     }
 
     async fn read_index(

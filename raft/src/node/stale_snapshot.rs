@@ -9,7 +9,11 @@ use std::time::Duration;
 use tenure_platform::blocking::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
-use super::Node;
+use super::{
+    Node,
+    repair::{run_blocking, verify},
+};
+use crate::damage::is_damage;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A node is quiet if its log grows by less than this between two checks.
@@ -33,8 +37,14 @@ impl Node {
 
             let started = Instant::now();
             let state = core.state.clone();
-            let verified = spawn_blocking(move || state.view()?.generation().verify_blocks()).await;
-            if let Ok(Ok(())) = verified {
+            if run_blocking(move || state.verify_blocks()).await.is_ok() {
+                if let Some(snapshot) = core.state.stored_snapshot()
+                    && verify(&snapshot)
+                        .await
+                        .is_err_and(|error| is_damage(&error))
+                {
+                    let _ = core.record_repair("Raft snapshot").await;
+                }
                 self.snapshot().await;
             }
 

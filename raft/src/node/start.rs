@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    fmt::Display,
     io,
     net::SocketAddr,
     path::Path,
@@ -79,6 +80,7 @@ impl Node {
             what: "failed to prepare the data directory".to_owned(),
             source,
         })?;
+        check_hard_links(&config.data_dir, identity.is_none())?;
 
         let key = Arc::new(NodeKey::open(&config.data_dir, &config.tls)?);
         let peers = Peers::new(Arc::clone(&key), config.tls.clone())
@@ -145,6 +147,7 @@ impl Node {
                 found_cluster: AtomicBool::new(false),
                 unsealed: AtomicBool::new(false),
                 transferring: AtomicBool::new(false),
+                is_forked: AtomicBool::new(false),
                 active: ArcSwapOption::empty(),
                 proposed: Arc::default(),
                 activating: tokio::sync::Mutex::default(),
@@ -190,14 +193,19 @@ impl Node {
             let shared = &self.shared;
             let cluster_id = identity.cluster_id;
             let observer = Arc::clone(&shared.observer);
-            let Storage { log, state } =
-                storage::open(&shared.config.data_dir, cluster_id, observer)
-                    .await
-                    .map_err(|error| open_error(&shared.config.data_dir, error))?;
+            let Storage {
+                log,
+                state,
+                repairs,
+            } = storage::open(&shared.config.data_dir, cluster_id, observer)
+                .await
+                .map_err(|error| open_error(&shared.config.data_dir, error))?;
             if self.is_standalone() {
-                check_only_member(identity.node_id, log.clone(), state.clone()).await?;
+                let data_dir = &shared.config.data_dir;
+                check_only_member(data_dir, identity.node_id, log.clone(), state.clone()).await?;
             }
 
+            log.tolerate_damage_up_to(state.watch_applied());
             state.set_cache_size(shared.config.cache_bytes);
             state.checks().skip_rounds_up_to(log.last_index());
 
@@ -216,7 +224,7 @@ impl Node {
                 StateMachine::new(state.clone()),
             )
             .await
-            .map_err(|error| StartError::Raft(error.to_string()))?;
+            .map_err(|error| raft_error(&shared.config.data_dir, &error))?;
 
             let reads = Reads::start(
                 raft.clone(),
@@ -233,6 +241,7 @@ impl Node {
                 raft,
                 log,
                 state,
+                repairs,
                 clock,
                 reads,
                 started: Instant::now(),
@@ -336,11 +345,16 @@ fn prepare_data_dir(config: &NodeConfig) -> io::Result<()> {
 }
 
 /// Fails unless the node is the only member, in the membership with which Raft would start.
-async fn check_only_member(id: NodeId, mut log: LogStore, state: State) -> Result<(), StartError> {
+async fn check_only_member(
+    data_dir: &Path,
+    id: NodeId,
+    mut log: LogStore,
+    state: State,
+) -> Result<(), StartError> {
     let stored = StorageHelper::new(&mut log, &mut StateMachine::new(state))
         .get_membership()
         .await
-        .map_err(|error| StartError::Raft(error.to_string()))?;
+        .map_err(|error| raft_error(data_dir, &error))?;
     let members: Vec<_> = stored.effective().nodes().map(|(id, _)| *id).collect();
 
     // Without a membership, the first node was interrupted in its bootstrap, and any other in a join.
@@ -360,6 +374,38 @@ fn open_error(data_dir: &Path, error: OpenError) -> StartError {
         dir: data_dir.to_owned(),
         error,
     }
+}
+
+/// Returns the error for a failure of Raft to read its log.
+fn raft_error(data_dir: &Path, error: &impl Display) -> StartError {
+    if is_damage(error) {
+        return open_error(data_dir, io::Error::other(error.to_string()).into());
+    }
+
+    StartError::Raft(error.to_string())
+}
+
+/// Checks that RocksDB can take snapshots on the volume. A node that has data starts anyway, so that
+/// it can be backed up or moved.
+fn check_hard_links(data_dir: &Path, is_new: bool) -> Result<(), StartError> {
+    let Err(source) = files::probe_hard_link(data_dir) else {
+        return Ok(());
+    };
+
+    if is_new {
+        let what = "the data directory needs a file system with hard links; use another volume";
+        return Err(StartError::Io {
+            what: what.to_owned(),
+            source,
+        });
+    }
+
+    tracing::warn!(
+        error = %source,
+        "failed to create a hard link in the data directory, so this node will exit at each Raft \
+         snapshot; move its data to another volume"
+    );
+    Ok(())
 }
 
 fn reject_vault_data(data_dir: &Path) -> Result<(), StartError> {

@@ -10,7 +10,7 @@ use tenure_proto::internal::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::{Core, Node};
+use super::{Core, Node, history_check::acknowledge_repair};
 use crate::{
     limits::{
         CHECK_BYTES_PER_SECOND, CHECK_DISK_FREE_BYTES, CHECK_STEP_BYTES, CHECK_UNPACED_BYTES_MAX,
@@ -54,6 +54,7 @@ impl Node {
                 continue;
             };
 
+            let earlier_repair = core.repairs.last();
             let scan = async {
                 self.scan(core, &round).await;
                 std::future::pending().await
@@ -62,6 +63,10 @@ impl Node {
                 biased;
                 _ = changes.wait_for(|()| checks.get().round.as_ref() != Some(&round)) => {}
                 () = scan => {}
+            }
+
+            if let Some(repair) = earlier_repair {
+                acknowledge_repair(core, &round, repair).await;
             }
         }
     }
@@ -72,7 +77,12 @@ impl Node {
             ..StateScan::default()
         };
 
-        scan.result = Some(match self.hash_state(core, round, &mut scan).await {
+        let mut digest = self.hash_state(core, round, &mut scan).await;
+        if digest.is_ok() && !self.is_damaged() {
+            digest = self.check_history(core, &scan).await.and(digest);
+        }
+
+        scan.result = Some(match digest {
             Ok(mut digest) => {
                 digest
                     .tables
@@ -191,7 +201,7 @@ async fn run_step<T: Send + 'static>(
     }
 }
 
-fn pause_after(bytes: u64, took: Duration) -> Duration {
+pub(super) fn pause_after(bytes: u64, took: Duration) -> Duration {
     let at_full_rate = Duration::from_micros(bytes * 1_000_000 / CHECK_BYTES_PER_SECOND);
 
     at_full_rate

@@ -13,8 +13,10 @@ use tokio::time::{sleep, timeout};
 use super::{Core, Node, TransferLeadershipError, background::TICK, sample::PeerSample};
 use crate::{state_check::CheckMode, types::NodeId};
 
-/// If no healthy voter takes over, a suspect leader serves for this long before it tries again.
-const HAND_OVER_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// If no healthy voter takes over, a suspect leader serves for this long before it tries the same
+/// voters again. Each attempt pauses writes, so the delay doubles.
+const HAND_OVER_RETRY_DELAY: Duration = Duration::from_secs(4);
+const HAND_OVER_RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// The inputs of a node's withdrawal that are not stored elsewhere.
 #[derive(Default)]
@@ -120,6 +122,7 @@ impl Node {
     pub(super) async fn hand_over_while_suspect(&self) {
         let Some(core) = self.core() else { return };
         let has_failed = &self.shared.withdrawal.has_failed_hand_over;
+        let mut delay = HAND_OVER_RETRY_DELAY;
 
         loop {
             sleep(TICK).await;
@@ -130,12 +133,43 @@ impl Node {
             tracing::warn!("no healthy voter took over; this node serves although it is suspect");
             has_failed.store(true, Ordering::Relaxed);
 
-            let mut leadership = self.leadership();
-            let replaced =
-                leadership.wait_for(|now| now.leader.is_some_and(|id| id != core.identity.node_id));
-            let _ = timeout(HAND_OVER_RETRY_DELAY, replaced).await;
+            delay = match timeout(delay, self.wait_for_other_healthy_voter(core)).await {
+                Ok(()) => HAND_OVER_RETRY_DELAY,
+                Err(_) => HAND_OVER_RETRY_DELAY_MAX.min(delay * 2),
+            };
             has_failed.store(false, Ordering::Relaxed);
         }
+    }
+
+    /// Resolves once a voter becomes healthy, or another node leads.
+    async fn wait_for_other_healthy_voter(&self, core: &Core) {
+        let mut known = self.healthy_voters(core);
+
+        loop {
+            sleep(TICK).await;
+
+            let leader = self.shared.leadership.borrow().leader;
+            let healthy = self.healthy_voters(core);
+            if leader.is_some_and(|id| id != core.identity.node_id)
+                || healthy.iter().any(|id| !known.contains(id))
+            {
+                return;
+            }
+            known = healthy;
+        }
+    }
+
+    /// Returns the healthy voters that respond now. A sample outlasts its peer by seconds.
+    async fn poll_healthy_voters(&self, core: &Core) -> Vec<NodeId> {
+        let polled_at = core.clock.boottime();
+        self.sample_peers(core, self.healthy_voters(core)).await;
+
+        let mut voters = self.healthy_voters(core);
+        voters.retain(|id| {
+            self.recent_sample(core, *id)
+                .is_some_and(|peer| peer.at >= polled_at)
+        });
+        voters
     }
 
     /// Transfers leadership to a healthy voter. Returns `false` if none took over.
@@ -143,7 +177,7 @@ impl Node {
         reached("suspect leader hands over");
         tracing::warn!("transferring leadership: this node's state is damaged or has diverged");
 
-        for voter in self.healthy_voters(core) {
+        for voter in self.poll_healthy_voters(core).await {
             match self.transfer_leadership(Some(voter)).await {
                 // A target that starts a new term can still lose its election.
                 Ok(_) => {

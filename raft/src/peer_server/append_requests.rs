@@ -12,7 +12,7 @@ use tonic::{Status, Streaming};
 
 use super::{
     PeerHandler,
-    raft_service::{CallingMember, codec_error_status},
+    raft_service::{CallingMember, codec_error_status, contradiction_status},
 };
 use crate::{network::wire, types::TypeConfig};
 
@@ -69,12 +69,36 @@ impl AppendRequests {
             return Err(Status::invalid_argument("only a leader may append entries"));
         }
 
+        self.check_history(&rpc)?;
+
         self.caller.record_leader_contact();
+        self.caller.record_leader_term(&rpc.vote);
         if self.is_heartbeat && self.handler.disk_stalled() {
             return Err(disk_stalled_status());
         }
 
         Ok(Some(rpc))
+    }
+
+    fn check_history(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> Result<(), Status> {
+        let entries = rpc.entries.iter().map(|entry| entry.log_id);
+        let mut ids = (rpc.prev_log_id.into_iter())
+            .chain(entries)
+            .chain(rpc.leader_commit);
+
+        if ids
+            .clone()
+            .any(|id| id.committed_leader_id().term > rpc.vote.leader_id.term)
+        {
+            return Err(Status::invalid_argument(
+                "a leader cannot have an entry of a later term",
+            ));
+        }
+        if !self.handler.accepts_history(rpc.vote, &mut ids) {
+            return Err(contradiction_status());
+        }
+
+        Ok(())
     }
 }
 

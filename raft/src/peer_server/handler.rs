@@ -70,6 +70,9 @@ pub trait PeerHandler: Send + Sync + 'static {
     }
     /// Called when the log lacks an entry that this node has acknowledged to its current leader.
     fn log_reverted(&self, acknowledged: LogId);
+    /// Returns whether the log `ids` in a leader's request agree with this node's committed entries.
+    /// If they do not, the node stops.
+    fn accepts_history(&self, leader: Vote, ids: &mut dyn Iterator<Item = LogId>) -> bool;
     /// Returns a quorum-confirmed index that covers every write acknowledged before member `from`
     /// looked up its durable `vote`, or without a vote, before this call.
     async fn read_index(

@@ -58,6 +58,12 @@ impl CallingMember {
         self.peers.progress().record_leader_contact(self.node_id);
     }
 
+    pub(super) fn record_leader_term(&self, vote: &Vote) {
+        self.peers
+            .progress()
+            .record_leader_term(vote.leader_id.term);
+    }
+
     /// Fails if `vote` is for another node.
     pub(super) fn check_owns_vote(&self, vote: &Vote) -> Result<(), Status> {
         if vote.leader_id.voted_for == self.node_id {
@@ -121,6 +127,11 @@ pub(super) fn codec_error_status(error: CodecError) -> Status {
         CodecError::NewerFormat { .. } => Status::failed_precondition(error.to_string()),
         _ => Status::invalid_argument(error.to_string()),
     }
+}
+
+/// Returns the status for a leader whose log contradicts this node's.
+pub(super) fn contradiction_status() -> Status {
+    Status::failed_precondition("the leader's log conflicts with entries committed on this node")
 }
 
 /// Returns the status for a stopped Raft instance.
@@ -285,7 +296,7 @@ impl RaftService for Service {
             .receiver
             .receive(
                 &raft,
-                self.handler.data_dir(),
+                self.handler.as_ref(),
                 cluster_id,
                 &caller,
                 request.into_inner(),

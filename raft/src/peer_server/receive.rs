@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use super::{
-    RaftHandle,
-    raft_service::{CallingMember, codec_error_status, raft_stopped_status},
+    PeerHandler, RaftHandle,
+    raft_service::{CallingMember, codec_error_status, contradiction_status, raft_stopped_status},
 };
 use crate::{
     codec::{CodecError, check_format, snapshot_meta_from_proto, vote_from_proto},
@@ -43,7 +43,7 @@ impl SnapshotReceiver {
     pub(super) async fn receive(
         &self,
         raft: &RaftHandle,
-        data_dir: &Path,
+        handler: &dyn PeerHandler,
         cluster_id: [u8; 16],
         caller: &CallingMember,
         mut chunks: Streaming<SnapshotChunk>,
@@ -58,13 +58,16 @@ impl SnapshotReceiver {
         };
 
         let (vote, meta) = check_header(&header, cluster_id, caller)?;
+        if !handler.accepts_history(vote, &mut meta.last_log_id.into_iter()) {
+            return Err(contradiction_status());
+        }
         if let Some(higher) = check_against_local_state(raft, vote, &meta).await? {
             return Ok(higher);
         }
 
         let superseded = self.begin(vote)?;
         let staged = tokio::select! {
-            staged = stage(data_dir, cluster_id, header, chunks, caller) => staged?,
+            staged = stage(handler.data_dir(), cluster_id, header, chunks, caller) => staged?,
             () = superseded.cancelled() => {
                 return Err(Status::aborted("superseded by a newer snapshot transfer"));
             }

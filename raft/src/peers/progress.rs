@@ -14,6 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use openraft::LogIdOptionExt;
 use tenure_platform::clock::boottime;
 use tenure_proto::internal::FollowerState;
 use tokio::sync::watch;
@@ -55,7 +56,11 @@ pub(crate) struct Progress {
     received: AtomicU64,
     /// The sender and arrival time of the last heartbeat or append.
     leader_contact: Mutex<Option<(NodeId, Instant)>>,
+    /// The highest term of a heartbeat or append since this process started, or 0.
+    leader_term: AtomicU64,
     overdue_purge: AtomicU64,
+    /// The last entry that was found to be unreadable, plus one.
+    unreadable_end: AtomicU64,
 }
 
 #[derive(Default)]
@@ -100,6 +105,16 @@ impl Progress {
     /// Records that a heartbeat or append from `leader` has reached this node.
     pub fn record_leader_contact(&self, leader: NodeId) {
         *lock(&self.leader_contact) = Some((leader, Instant::now()));
+    }
+
+    /// Records the term of a heartbeat or append that agrees with this node's committed entries.
+    pub fn record_leader_term(&self, term: u64) {
+        self.leader_term.fetch_max(term, Ordering::AcqRel);
+    }
+
+    /// Returns the highest term in which a leader has reached this process.
+    pub fn leader_term(&self) -> Option<u64> {
+        Some(self.leader_term.load(Ordering::Acquire)).filter(|term| *term > 0)
     }
 
     /// Returns the time since the last heartbeat or append from `leader`, or `None` if the last one
@@ -230,10 +245,18 @@ impl Progress {
         self.overdue_purge.store(index, Ordering::Relaxed);
     }
 
+    /// Ends the replication of the entries up to `index`, which cannot be read and will be purged.
+    pub fn abandon_entries(&self, index: u64) {
+        self.unreadable_end.fetch_max(index + 1, Ordering::Relaxed);
+    }
+
     /// Returns whether a follower that has the log up to `matched` still needs entries that are
-    /// overdue for purging.
-    pub fn blocks_purge(&self, matched: u64) -> bool {
-        matched < self.overdue_purge.load(Ordering::Relaxed)
+    /// unreadable, or overdue for purging.
+    pub fn blocks_purge(&self, matched: Option<LogId>) -> bool {
+        let overdue = self.overdue_purge.load(Ordering::Relaxed);
+
+        matched.is_some_and(|matched| matched.index() < overdue)
+            || matched.next_index() < self.unreadable_end.load(Ordering::Relaxed)
     }
 }
 

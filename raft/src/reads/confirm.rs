@@ -18,7 +18,7 @@ use crate::{
     log::LogStore,
     options::{Timing, read_option},
     peers::{Peers, SendTime, is_quorum},
-    state::StateMachine,
+    state::{State, StateMachine},
     types::{LogId, NodeId, StoredMembership, TypeConfig, Vote},
 };
 
@@ -26,6 +26,7 @@ use crate::{
 pub(super) struct ReadConfirmer {
     pub raft: Raft<TypeConfig, StateMachine>,
     pub log: LogStore,
+    pub state: State,
     pub clock: Arc<ClusterClock>,
     pub peers: Peers,
     pub timing: Timing,
@@ -75,6 +76,16 @@ impl ReadConfirmer {
         }
     }
 
+    /// Returns whether the state has reached the leader's read index, but perhaps with entries that
+    /// the leader lacks. A node that starts with such entries stops only once an append reveals them.
+    /// A read index is always in its leader's term.
+    fn may_have_other_history(&self, read_index: u64) -> bool {
+        let leader_term = self.peers.progress().leader_term();
+        let applied = self.state.applied();
+
+        applied.index >= read_index && leader_term.is_none_or(|term| applied.term < term)
+    }
+
     async fn request_read_index(
         &self,
         leader: u64,
@@ -99,6 +110,9 @@ impl ReadConfirmer {
             () = leader_changed => None,
         };
         let response = response.ok_or(ReadError::NoLeader)?;
+        if self.may_have_other_history(response.index) {
+            return Err(ReadError::NoLeader);
+        }
 
         if let Some(time_ms) = response.time_ms {
             self.clock.sync_with_leader(time_ms);

@@ -4,11 +4,13 @@
 //!
 //! - [`export()`]: turns a directory into a stream of chunks.
 //! - [`SnapshotImport`]: turns a stream of chunks into a verified directory.
+//! - [`verify`]: checks the snapshots that this node stores.
 
 mod export;
 mod import;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use std::{
     fmt,
@@ -25,6 +27,7 @@ use std::{
 use fs_err as fs;
 use rocksdb::{DB, checkpoint::Checkpoint};
 
+pub(crate) use self::verify::{SnapshotScan, VerifiedSnapshots};
 pub use self::{
     export::{export, header},
     import::{ImportError, SnapshotImport},

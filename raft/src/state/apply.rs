@@ -226,6 +226,14 @@ fn decode_command(entry: &Entry) -> io::Result<Option<internal::Command>> {
 impl WritePlan {
     fn add(&mut self, entry: &Entry, command: Option<internal::Command>) -> io::Result<()> {
         let log_id: LogId = entry.log_id;
+        if let Some(applied) = self.after.log_id
+            && (log_id.index() <= applied.index() || log_id < applied)
+        {
+            return Err(invalid(format!(
+                "entry {log_id} cannot follow the applied entry {applied}"
+            )));
+        }
+
         let mut changes = Vec::new();
         if let EntryPayload::Membership(membership) = &entry.payload {
             self.membership = Some(StoredMembership::new(Some(log_id), membership.clone()));

@@ -4,7 +4,7 @@ use std::{io, path::PathBuf};
 
 use thiserror::Error;
 
-use crate::codec::CodecError;
+use crate::{codec::CodecError, damage};
 
 /// An error from reading a view.
 #[derive(Debug, Error)]
@@ -55,6 +55,13 @@ pub enum StateError {
     /// A file operation failed.
     #[error("state: {0}")]
     Io(#[from] io::Error),
+}
+
+impl StateError {
+    /// Returns whether the state's files are damaged or missing.
+    pub(crate) fn is_damage(&self) -> bool {
+        matches!(self, Self::CurrentLost | Self::GenerationLost(_)) || damage::is_damage(self)
+    }
 }
 
 impl From<StateError> for io::Error {

@@ -78,6 +78,7 @@ impl Generation {
         if was_damaged && !integrity.is_unusable.load(Ordering::Acquire) {
             integrity.blocks_compactions.store(false, Ordering::Release);
             integrity.damage.clear()?;
+            tracing::warn!("the state that was reported as damaged is readable again");
         }
         Ok(())
     }

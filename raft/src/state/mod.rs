@@ -53,8 +53,9 @@ pub use self::{
 pub(crate) use self::{
     generation::{AppliedRecord, Generation, read_applied},
     integrity::open_copy,
+    open::set_aside,
     rows_read::RowsRead,
-    stored::StoredStates,
+    stored::{StoredState, StoredStates},
 };
 use crate::{
     snapshot::SnapshotDir,
@@ -246,6 +247,16 @@ impl State {
     /// Returns the last log entry that this node's snapshot covers.
     pub fn snapshot_log_id(&self) -> Option<LogId> {
         self.inner.snapshot().as_ref()?.meta().last_log_id
+    }
+
+    /// Returns this node's snapshot.
+    pub(crate) fn stored_snapshot(&self) -> Option<SnapshotDir> {
+        self.inner.snapshot().clone()
+    }
+
+    /// Verifies every block of the current generation, and records or clears its damage. Blocks.
+    pub(crate) fn verify_blocks(&self) -> Result<(), StateError> {
+        self.view()?.generation().verify_blocks()
     }
 
     /// Returns the size of the snapshot's table files that the state no longer uses. Blocks.

@@ -2,7 +2,8 @@
 //! unfinished.
 
 use std::{
-    path::Path,
+    io,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex},
 };
 
@@ -14,9 +15,11 @@ use super::{
     ApplyObserver, CURRENT_FILE, Closer, Dirs, Generation, Inner, RowsRead, State, StateError,
     generation,
 };
-use crate::{database_dir, files, rocks::STATE_CACHE_BYTES, snapshot, view::View};
+use crate::{damage, database_dir, files, rocks::STATE_CACHE_BYTES, snapshot, view::View};
 
 pub(super) const STATE_DIR: &str = "state";
+/// Holds the last state that was rebuilt, and the snapshots that were damaged with it.
+const DAMAGED_STATE_DIR: &str = "damaged-state";
 const GENERATION_PREFIX: &str = "gen-";
 const FIRST_GENERATION: u64 = 1;
 
@@ -87,13 +90,45 @@ impl State {
     }
 }
 
+/// Moves a closed state and these snapshots out of use, so that the state next opens empty. They
+/// replace those of an earlier call. If a crash interrupts this, the state is still damaged.
+pub(crate) fn set_aside(data_dir: &Path, snapshots: &[PathBuf]) -> io::Result<()> {
+    let state_dir = data_dir.join(STATE_DIR);
+    let aside = data_dir.join(DAMAGED_STATE_DIR);
+    files::create_private_dir(&aside)?;
+
+    let is_generation = |name: &String| generation_number(name).is_some();
+    let mut generations = files::names_in(&state_dir)?;
+    generations.retain(is_generation);
+
+    if !generations.is_empty() {
+        for name in files::names_in(&aside)? {
+            if is_generation(&name) || snapshot::is_complete_name(&name) {
+                database_dir::remove(&aside.join(name))?;
+            }
+        }
+    }
+
+    // The snapshots go first, because an empty state would be restored from them.
+    let generations = generations.iter().map(|name| state_dir.join(name));
+    for dir in snapshots.iter().cloned().chain(generations) {
+        fs_err::rename(&dir, aside.join(dir.file_name().unwrap_or_default()))?;
+        files::sync_dir(&aside)?;
+        files::sync_parent(&dir)?;
+        damage::crash_point("state_rebuild::moved");
+    }
+
+    files::remove_file_if_exists(&state_dir.join(CURRENT_FILE))?;
+    files::sync_dir(&state_dir)
+}
+
 /// Returns a generation's directory name.
 pub(super) fn generation_name(number: u64) -> String {
     format!("{GENERATION_PREFIX}{number}")
 }
 
 /// Atomically makes a generation the current one.
-pub(super) fn set_current(state_dir: &Path, number: u64) -> std::io::Result<()> {
+pub(super) fn set_current(state_dir: &Path, number: u64) -> io::Result<()> {
     files::replace_file(
         &state_dir.join(CURRENT_FILE),
         generation_name(number).as_bytes(),
@@ -109,7 +144,7 @@ fn is_incoming_name(name: &str) -> bool {
     name == "restore" || database_dir::parse_number(name).is_some()
 }
 
-fn has_generation(state_dir: &Path) -> std::io::Result<bool> {
+fn has_generation(state_dir: &Path) -> io::Result<bool> {
     Ok(state_dir.is_dir()
         && files::names_in(state_dir)?
             .iter()

@@ -189,10 +189,10 @@ struct TableWriter<'a> {
 
 impl TableWriter<'_> {
     fn put(&mut self, record: &BackupRecord) -> Result<(), StateError> {
-        debug_assert!(
-            is_backed_up(&record.key),
-            "the decoder rejects all other keys"
-        );
+        // The decoder rejects these keys too. One could replace the membership.
+        if !is_backed_up(&record.key) {
+            return Err(StateError::Staged("it has a reserved key".to_owned()));
+        }
 
         let full = |open: &SstFileWriter<'_>| open.file_size() >= RESTORE_TABLE_BYTES;
         if self.writer.as_ref().is_some_and(full) {

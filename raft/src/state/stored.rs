@@ -6,8 +6,12 @@ use bytes::Bytes;
 
 use super::{AppliedRecord, StateError, generation, keys, open};
 use crate::{
-    damage, database_dir, fence::record, files, rocks, snapshot, state_check::records::RESULT_KEY,
-    types::StoredMembership, view::decode_record,
+    damage, database_dir,
+    fence::record,
+    files, rocks, snapshot,
+    state_check::records::RESULT_KEY,
+    types::{LogId, StoredMembership},
+    view::decode_record,
 };
 
 /// The position of a state or a snapshot on disk. The default stands for an empty or missing one.
@@ -53,6 +57,11 @@ pub(crate) struct StoredStates {
 }
 
 impl StoredStates {
+    /// Returns the last entry in the state or the snapshot.
+    pub fn last_log_id(&self) -> Option<LogId> {
+        self.state.applied.log_id.max(self.snapshot.applied.log_id)
+    }
+
     /// Reads a data directory. Blocks.
     pub fn read(data_dir: &Path, cluster_id: &[u8; 16]) -> Result<Self, StateError> {
         Ok(Self {

@@ -5,20 +5,30 @@
 //! reads or extends the log must therefore get it from [`open`] or [`inspect`].
 
 mod reconcile;
+mod repair;
 #[cfg(test)]
 mod tests;
 
-use std::{io, path::Path, sync::Arc};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use bytes::Bytes;
-use openraft::storage::{RaftLogStorage, RaftStateMachine};
+use openraft::{
+    LogIdOptionExt, RaftLogReader,
+    storage::{RaftLogStorage, RaftStateMachine},
+};
 use tenure_platform::{blocking::spawn_blocking, reached};
 
 pub use self::reconcile::OpenError;
-use self::reconcile::{Repairs, reconcile};
+use self::reconcile::{Repairs, check_vote, read_entry, reconcile};
 use crate::{
-    log::{LogReader, LogStore},
-    state::{AppliedInfo, ApplyObserver, State, StateMachine, StoredStates},
+    damage::is_damage,
+    log::{self, LogReader, LogStore, Salvage, WalDamage},
+    repair_record::RepairRecord,
+    state::{AppliedInfo, ApplyObserver, State, StateMachine, StoredState, StoredStates},
     types::{LogId, StoredMembership, Vote},
 };
 
@@ -26,6 +36,16 @@ use crate::{
 pub(crate) struct Storage {
     pub log: LogStore,
     pub state: State,
+    pub repairs: Arc<RepairRecord>,
+}
+
+/// A data directory that is being opened.
+#[derive(Clone)]
+struct Directory {
+    path: PathBuf,
+    cluster_id: [u8; 16],
+    observer: Arc<dyn ApplyObserver>,
+    repairs: Arc<RepairRecord>,
 }
 
 /// The content that a data directory has once it is reconciled.
@@ -56,20 +76,91 @@ pub(crate) async fn open(
     cluster_id: [u8; 16],
     observer: Arc<dyn ApplyObserver>,
 ) -> Result<Storage, OpenError> {
-    let data_dir = data_dir.to_owned();
-    let opened = spawn_blocking(move || {
-        let log = LogStore::open(&data_dir)?;
-        let state = State::open(&data_dir, cluster_id, observer)?;
-        Ok::<_, OpenError>(Storage { log, state })
-    });
-    let mut storage = opened.await.map_err(io::Error::other)??;
+    let dir = Directory {
+        path: data_dir.to_owned(),
+        cluster_id,
+        observer,
+        repairs: Arc::new(RepairRecord::load(data_dir)?),
+    };
 
-    let mut reader = storage.log.get_log_reader().await;
-    let applied = storage.state.view()?.applied_record().log_id;
-    let repairs = reconcile(&mut reader, applied, storage.state.snapshot_log_id()).await?;
-    storage.repair(&repairs).await?;
+    let error = match dir.open().await {
+        Ok(storage) => return Ok(storage),
+        Err(error) => error,
+    };
 
-    Ok(storage)
+    let is_in_log = matches!(error, OpenError::Log(_)) || log::is_marked_damaged(data_dir);
+    if is_in_log && is_damage(&error) && dir.repair_log(&error).await? {
+        return dir.open().await;
+    }
+    Err(error)
+}
+
+impl Directory {
+    async fn open(&self) -> Result<Storage, OpenError> {
+        let log = self.run_blocking(|dir| {
+            dir.reject_lost_data()?;
+            Ok(LogStore::open(&dir.path)?)
+        });
+        let mut log = log.await?;
+        let mut reader = log.get_log_reader().await;
+
+        let mut storage = Storage {
+            state: self.open_or_rebuild_state(&mut reader).await?,
+            log,
+            repairs: Arc::clone(&self.repairs),
+        };
+
+        let applied = storage.state.view()?.applied_record().log_id;
+        let repairs = reconcile(&mut reader, applied, storage.state.snapshot_log_id()).await?;
+        if repairs.builds_snapshot && storage.state.snapshot_log_id().is_none() {
+            self.run_blocking(Self::record_damaged_snapshot).await?;
+        }
+        storage.repair(&repairs).await?;
+
+        match find_term_ends(&mut reader).await {
+            Err(error) if is_damage(&error) => Err(error.into()),
+            _ => Ok(storage),
+        }
+    }
+
+    /// Fails if the log has lost synced entries or a vote. Opening it for writing would destroy what
+    /// a recovery can still read. Blocks.
+    fn reject_lost_data(&self) -> Result<(), OpenError> {
+        // RocksDB reports a running server, whose files change while they are read.
+        let _lock = match log::lock_out_writers(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
+            lock => lock?,
+        };
+        let vote = LogReader::open_read_only(&self.path)?.bounds().vote;
+
+        // An unreadable state is rebuilt or reported later.
+        if let Ok(stored) = StoredStates::read(&self.path, &self.cluster_id) {
+            check_vote(vote, stored.last_log_id())?;
+        }
+        Ok(())
+    }
+
+    async fn run_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> Result<T, OpenError> + Send + 'static,
+    ) -> Result<T, OpenError> {
+        let dir = self.clone();
+        spawn_blocking(move || work(&dir))
+            .await
+            .map_err(io::Error::other)?
+    }
+}
+
+/// Reads the entries in which Raft will look for the ends of the terms. Damage to one can be repaired
+/// now, but would fail Raft's start.
+async fn find_term_ends(log: &mut LogReader) -> io::Result<()> {
+    let bounds = log.bounds();
+    let Some(last) = bounds.last.filter(|_| bounds.last != bounds.purged) else {
+        return Ok(());
+    };
+
+    let first = read_entry(log, bounds.purged.next_index()).await?.log_id;
+    log.get_key_log_ids(first..=last).await.map(drop)
 }
 
 /// Returns what [`open`] would find, or its error, without writing anything. Blocks.
@@ -86,23 +177,48 @@ pub(crate) async fn inspect(
     } else {
         state
     };
-    let bounds = log.bounds();
     let last = match repairs.rebase {
         Some(rebase) if !rebase.keeps_later_entries => Some(rebase.onto),
-        _ => bounds.last,
+        _ => log.bounds().last,
     };
 
-    Ok(Inspection {
-        applied: newest.applied.info(),
-        membership: newest.membership,
-        cluster_version: newest.applied.cluster_version,
-        last_recovery: newest.last_recovery,
-        last_check: newest.last_check,
-        is_damaged: newest.is_damaged,
-        last,
-        vote: bounds.vote,
-        log,
-    })
+    Ok(Inspection::new(newest, last, log))
+}
+
+/// Returns what remains of a data directory whose log has lost data: its state, and the entries that
+/// follow it without a gap. Writes nothing. Blocks.
+pub(crate) fn inspect_remains(
+    data_dir: &Path,
+    cluster_id: [u8; 16],
+) -> Result<(Inspection, Salvage), OpenError> {
+    let stored = StoredStates::read(data_dir, &cluster_id)?;
+    let base = stored.last_log_id();
+    let newest = if stored.state.applied.log_id == base {
+        stored.state
+    } else {
+        stored.snapshot
+    };
+
+    let salvage = Salvage::open(data_dir, base, WalDamage::Skip)?;
+    let log = salvage.reader();
+
+    Ok((Inspection::new(newest, log.bounds().last, log), salvage))
+}
+
+impl Inspection {
+    fn new(state: StoredState, last: Option<LogId>, log: LogReader) -> Self {
+        Self {
+            applied: state.applied.info(),
+            membership: state.membership,
+            cluster_version: state.applied.cluster_version,
+            last_recovery: state.last_recovery,
+            last_check: state.last_check,
+            is_damaged: state.is_damaged,
+            last,
+            vote: log.bounds().vote,
+            log,
+        }
+    }
 }
 
 impl Storage {

@@ -11,7 +11,7 @@ use openraft::{EntryPayload, LogIdOptionExt, RaftLogReader};
 use crate::{
     log::{LogError, LogReader},
     state::StateError,
-    types::{Entry, LogId},
+    types::{Entry, LogId, Vote},
 };
 
 /// An error from opening a data directory.
@@ -73,13 +73,7 @@ pub(super) async fn reconcile(
     {
         return Err(OpenError::StateBehindLog(purged.index()));
     }
-
-    // A node syncs its vote for a term before it accepts that term's entries. This check detects a
-    // log that was lost together with its marker.
-    let voted_term = bounds.vote.map_or(0, |vote| vote.leader_id.term);
-    if applied.is_some_and(|applied| term(applied) > voted_term) {
-        return Err(LogError::VoteLost.into());
-    }
+    check_vote(bounds.vote, applied)?;
 
     let rebase = match applied {
         Some(applied) if Some(applied) != bounds.purged => find_rebase(log, applied).await?,
@@ -92,6 +86,17 @@ pub(super) async fn reconcile(
         builds_snapshot: snapshot.next_index() < purged.next_index(),
         rebase,
     })
+}
+
+/// Detects a log that was lost together with its marker. A node syncs its vote for a term before it
+/// accepts that term's entries.
+pub(super) fn check_vote(vote: Option<Vote>, applied: Option<LogId>) -> Result<(), LogError> {
+    let voted_term = vote.map_or(0, |vote| vote.leader_id.term);
+    if applied.is_some_and(|applied| term(applied) > voted_term) {
+        return Err(LogError::VoteLost);
+    }
+
+    Ok(())
 }
 
 /// Returns a rebase unless the log's entries up to `applied` are those that the state has applied.
@@ -149,7 +154,7 @@ async fn has_unreconciled_recovery(log: &mut LogReader, applied: LogId) -> io::R
     Ok(false)
 }
 
-async fn read_entry(log: &mut LogReader, index: u64) -> io::Result<Entry> {
+pub(super) async fn read_entry(log: &mut LogReader, index: u64) -> io::Result<Entry> {
     let entry = log.try_get_log_entries(index..=index).await?.pop();
     entry.ok_or_else(|| io::Error::other(format!("entry {index} is missing from the log")))
 }

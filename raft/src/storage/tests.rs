@@ -1,6 +1,8 @@
 //! Tests of reconciliation and quorum recovery, on directories whose log, state and snapshot were
 //! written separately.
 
+mod damage;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -108,8 +110,10 @@ impl Directory {
         identity.save(dir.path()).unwrap();
 
         let mut log = LogStore::open(dir.path()).unwrap();
-        log.save_vote(&Vote::new_committed(8, 2)).await.unwrap();
-        log.blocking_append(log_entries).await.unwrap();
+        log.save_vote(&Vote::new_committed(8, 1)).await.unwrap();
+        for entry in log_entries {
+            log.blocking_append([entry]).await.unwrap();
+        }
 
         let state = State::open(dir.path(), CLUSTER, Arc::new(NoObserver)).unwrap();
         let mut machine = StateMachine::new(state.clone());
@@ -168,7 +172,7 @@ impl Directory {
         assert!(contents(self.path()) == before, "an inspection wrote");
 
         for _ in 0..2 {
-            let Storage { mut log, state } = self.open().await.unwrap();
+            let Storage { mut log, state, .. } = self.open().await.unwrap();
             let bounds = log.get_log_reader().await.bounds();
             let found = Ends {
                 snapshot: state.snapshot_log_id().index(),
@@ -299,7 +303,6 @@ async fn lost_synced_data_is_never_repaired() {
     dir.remove("log");
     dir.assert_is_rejected("shorter than it was").await;
 
-    dir.remove("log");
     fs::remove_file(dir.path().join("marker")).unwrap();
     dir.assert_is_rejected("vote was lost").await;
 
@@ -319,7 +322,7 @@ async fn recovery_appends_after_a_state_that_is_ahead_of_the_log() {
     survivor.make_sole_member(Vec::new()).await.unwrap();
     dir.wait_for_snapshot_cleanup().await;
 
-    let Storage { mut log, state } = dir.open().await.unwrap();
+    let Storage { mut log, state, .. } = dir.open().await.unwrap();
     let entries = log
         .get_log_reader()
         .await

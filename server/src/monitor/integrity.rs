@@ -15,6 +15,8 @@ use crate::{problems::Problems, state::read_errors, telemetry::OptionalGauge};
 
 /// Problem kind: this node's state is damaged, or a read of it has failed.
 const STORAGE_READ_ERROR: &str = "storage_read_error";
+/// Problem kind: this node has repaired damaged files, and no manual state check has passed since.
+const STORAGE_REPAIRED: &str = "storage_repaired";
 /// Problem kind: this node's state differs from the majority's.
 const STATE_DIVERGED: &str = "state_diverged";
 /// Problem kind: the last state check found damage or a difference.
@@ -74,6 +76,7 @@ impl IntegrityCheck {
         let reported = last.as_ref().filter(|_| node.is_active());
         for (kind, text) in [
             (STORAGE_READ_ERROR, describe_read_errors(node)),
+            (STORAGE_REPAIRED, describe_repair(node)),
             (STATE_DIVERGED, describe_divergence(node)),
             (STATE_CHECK_FAILED, reported.and_then(describe_failure)),
             (STATE_CHECK_OVERDUE, self.describe_delay(node, reported)),
@@ -134,6 +137,16 @@ fn describe_read_errors(node: &Node) -> Option<String> {
         format!(
             "Failed reads of the state since this node started: {errors}. Its disk or its data \
              may be damaged. See the log for the cause, and replace the node if it persists."
+        )
+    })
+}
+
+fn describe_repair(node: &Node) -> Option<String> {
+    node.unverified_repair().map(|part| {
+        format!(
+            "This node found damage in its {part}, and repaired it from its other data. Its disk may \
+             be failing. Check the disk, and then run `tenure operator raft verify` to clear this \
+             problem. See docs/operations/damaged-nodes.md."
         )
     })
 }

@@ -45,9 +45,7 @@ pub(super) async fn expect_verdict(
 }
 
 pub(super) async fn ensure_withdrawn(cluster: &ServerCluster, index: usize) -> TestResult {
-    // While a suspect node leads, it serves whenever the other voters lag. If none catches up in time,
-    // it hands over only 30 seconds later.
-    wait_until("a healthy node is active", WAIT_TIMEOUT * 2, async || {
+    wait_until("a healthy node is active", WAIT_TIMEOUT, async || {
         for (_, node) in cluster.nodes.iter().enumerate().filter(|(other, _)| *other != index) {
             if matches!(node.health("tenure.active").await, Ok(Health::Serving)) {
                 return Ok(());

@@ -37,7 +37,7 @@ pub(crate) enum RaftCommand {
     Promote(PeerArgs),
     /// Make a voter a non-voter (a read replica)
     Demote(PeerArgs),
-    /// Make a stopped server the only member of its cluster, after the permanent loss of quorum
+    /// Make a stopped server the only member of its cluster, after the permanent loss of quorum or of a single node's log
     Recover(recover::RecoverArgs),
     /// Permanently stop the members that a recovery removed. Run it on the recovered cluster
     Fence(fence::FenceArgs),

@@ -40,7 +40,7 @@ impl BlockedLog {
         // Eight files start a compaction.
         for _ in 0..8 {
             blocked.append_and_purge().await;
-            blocked.log.inner.db.flush().unwrap();
+            blocked.log.db().flush().unwrap();
         }
         let start = timeout(HANG_LIMIT, has_started.changed()).await;
         start.expect("no compaction started").unwrap();
@@ -98,7 +98,7 @@ async fn delayed_and_stopped_writes_are_reported_as_a_stall() {
         "level0_slowdown_writes_trigger",
         "level0_stop_writes_trigger",
     ] {
-        blocked.log.inner.db.set_options(&[(trigger, "8")]).unwrap();
+        blocked.log.db().set_options(&[(trigger, "8")]).unwrap();
         assert!(blocked.log.stats().unwrap().is_stalled, "{trigger}");
     }
 }

@@ -150,6 +150,14 @@ impl PeerHandler for Handler {
 
     fn log_reverted(&self, _acknowledged: tenure_raft::types::LogId) {}
 
+    fn accepts_history(
+        &self,
+        _leader: tenure_raft::types::Vote,
+        _ids: &mut dyn Iterator<Item = tenure_raft::types::LogId>,
+    ) -> bool {
+        true
+    }
+
     async fn read_index(&self, _: NodeId, vote: Option<Vote>) -> Result<ReadIndexResponse, Status> {
         Ok(ReadIndexResponse {
             index: vote.map_or(7, |vote| vote.leader_id.term),

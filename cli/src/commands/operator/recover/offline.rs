@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
-use tenure_server::recover::{SurvivingNode, holds_expiration, recover};
+use tenure_server::recover::{LogFault, SurvivingNode, holds_expiration, recover};
 
 use super::RecoverArgs;
 use crate::{
@@ -50,6 +50,17 @@ const SUSPECT_WARNING: &str = "\
   survivor with the same last log entry. See docs/operations/damaged-nodes.md.
 ";
 
+const FORKED_WARNING: &str = "\
+- This server STOPPED because its leader contradicted it. That cluster may still be running, with
+  other writes, and this server will not be able to fence it. Isolate it as for a drill.
+";
+
+const LOST_ENTRIES_WARNINGS: &str = "\
+- The writes in the lost entries are LOST permanently, including revocations. Repeat them.
+- The lost entries may have added members. If this server has peers or read replicas, do not
+  continue: it would form a second cluster. Recover one of those instead, or rejoin them.
+";
+
 pub(crate) async fn run(args: RecoverArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let failed = |error: &dyn std::fmt::Display| Failure::local(format!("Error: {error}"));
     let mut survivor = SurvivingNode::open(&args.data_dir)
@@ -93,8 +104,13 @@ fn describe(survivor: &SurvivingNode) -> String {
             time_or(survivor.last_write_ms(), "none"),
         ),
         ("Last log entry".to_owned(), last_entry),
-        ("Members to remove".to_owned(), others.join(", ")),
     ];
+    if let Some(lost) = lost_entries(survivor) {
+        facts.push(("Lost log entries".to_owned(), lost));
+        return format!("{}\n{}", key_values(&facts), describe_lost_log(survivor));
+    }
+
+    facts.push(("Members to remove".to_owned(), others.join(", ")));
     if survivor.is_non_voter() {
         let until = time_or(survivor.complete_until_ms(), "unknown");
         facts.push(("Complete up to".to_owned(), until));
@@ -108,6 +124,7 @@ fn describe(survivor: &SurvivingNode) -> String {
     let state_warnings: String = [
         (survivor.is_fenced(), FENCED_WARNING),
         (survivor.is_removed(), REMOVED_WARNING),
+        (survivor.is_forked(), FORKED_WARNING),
         (survivor.is_suspect(), SUSPECT_WARNING),
     ]
     .into_iter()
@@ -121,14 +138,44 @@ fn describe(survivor: &SurvivingNode) -> String {
     )
 }
 
-fn next_steps(survivor: &SurvivingNode, hold_expiration: bool) -> String {
-    let mut text = format!(
-        "Success! {} is now the only member of its cluster. Start and unseal it, then rejoin the \
-         other nodes, each with a new, empty data directory. Keep their old ones.",
-        survivor.name()
-    );
+/// Names the entries that the only member of a cluster has lost, if its log is damaged.
+fn lost_entries(survivor: &SurvivingNode) -> Option<String> {
+    Some(match survivor.log_fault()? {
+        LogFault::LostEntries(lost) => format!("index {} to {}", lost.start(), lost.end()),
+        LogFault::UnknownLoss(first) => format!("unknown; any from index {first} on"),
+        LogFault::NoEntryLost => "none".to_owned(),
+        LogFault::Forked => return None,
+    })
+}
 
-    if survivor.is_fenced() || survivor.is_removed() {
+fn describe_lost_log(survivor: &SurvivingNode) -> String {
+    let mut text =
+        "This server's Raft log is damaged, and its data shows no other member. It will keep \
+                    its state, and\nthe entries that follow it without a gap. The old log stays in \
+                    damaged-log/ in the data directory.\n"
+            .to_owned();
+
+    if survivor.is_suspect() {
+        text += SUSPECT_WARNING;
+    }
+    if survivor.log_fault() != Some(LogFault::NoEntryLost) {
+        text += LOST_ENTRIES_WARNINGS;
+    }
+    text
+}
+
+fn next_steps(survivor: &SurvivingNode, hold_expiration: bool) -> String {
+    let name = survivor.name();
+    let mut text = if lost_entries(survivor).is_some() {
+        format!("Success! {name} has a new Raft log. Start and unseal it, and check its disk.")
+    } else {
+        format!(
+            "Success! {name} is now the only member of its cluster. Start and unseal it, then rejoin \
+             the other nodes, each with a new, empty data directory. Keep their old ones."
+        )
+    };
+
+    if survivor.is_fenced() || survivor.is_removed() || survivor.is_forked() {
         text += " Leave the other nodes alone if their cluster is still in use.";
     }
     if let Some(id) = survivor.recovery_id() {

@@ -1,14 +1,17 @@
 //! A bit flips in one node's files. The cluster must keep serving, and lose no acknowledged write.
 
-use std::fs;
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+mod files;
+mod fork;
+mod repair;
 
+use std::fs;
+
+use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{
     ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, wait_until,
 };
-use tenure_tests::{Random, Scenario};
 
+use self::files::{FileKind, flip, flip_any};
 use super::state_check::{ensure_withdrawn, expect_verdict, restart_suspect, verify};
 use crate::http_client::Http;
 use crate::operations::backup::{restore, save};
@@ -19,78 +22,12 @@ use crate::{ALL_NODES, TestResult, other_nodes_of, run, start};
 const SECRETS: usize = 80;
 const SECRET_BYTES: usize = 32 << 10;
 
-#[derive(Clone, Copy, Debug)]
-enum FileKind {
-    State,
-    Snapshot,
-    Log,
-    Manifest,
-    Marker,
-}
-
-impl FileKind {
-    fn matches(self, path: &str) -> bool {
-        match self {
-            Self::State => path.starts_with("state/") && path.ends_with(".sst"),
-            Self::Snapshot => path.starts_with("snapshots/") && !path.contains("OPTIONS"),
-            Self::Log => {
-                path.starts_with("log/") && (path.ends_with(".sst") || path.ends_with(".log"))
-            }
-            Self::Manifest => !path.starts_with("snapshots/") && path.contains("MANIFEST"),
-            Self::Marker => path == "marker",
-        }
-    }
-
-    /// Returns the sizes and paths of a node's files of this kind, smallest first.
-    fn files(self, data: &Path) -> Vec<(u64, PathBuf)> {
-        let mut pending = vec![data.to_owned()];
-        let mut found = Vec::new();
-
-        while let Some(path) = pending.pop() {
-            let size = fs::metadata(&path).map_or(0, |file| file.len());
-            let name = path.strip_prefix(data).unwrap().to_string_lossy().into_owned();
-
-            match fs::read_dir(&path) {
-                Ok(entries) => pending.extend(entries.flatten().map(|entry| entry.path())),
-                Err(_) if size > 0 && self.matches(&name) => found.push((size, path)),
-                Err(_) => {}
-            }
-        }
-
-        found.sort();
-        found
-    }
-}
-
-fn flip(path: &Path, offset: u64, bit: u64) -> TestResult {
-    let file = fs::File::options().read(true).write(true).open(path)?;
-    let mut byte = [0];
-
-    file.read_exact_at(&mut byte, offset)?;
-    Ok(file.write_all_at(&[byte[0] ^ (1 << bit)], offset)?)
-}
-
-/// Flips a random bit, and returns where.
-fn flip_any(data: &Path, kind: FileKind, random: &mut Random) -> TestResult<String> {
-    let files = kind.files(data);
-    ensure!(!files.is_empty(), "the node has no {kind:?} file");
-
-    let (size, path) = random.pick(&files);
-    let offset = match kind {
-        // Only the start of each of its two pages is in use.
-        FileKind::Marker => random.below(2) * 4096 + random.below(64),
-        _ => random.below(*size),
-    };
-
-    flip(path, offset, random.below(8))?;
-    Ok(format!("byte {offset} of {size} in {}", path.display()))
-}
-
 /// Damages a secret in every large table of the state and the snapshot.
 fn damage_secrets(cluster: &mut ServerCluster, index: usize) -> TestResult {
     let node = cluster.node_mut(index)?;
     node.process()?.pause();
 
+    eprintln!("TABLES {:?}", FileKind::State.files(&node.data));
     // The two can share a file, so they get different bits.
     for (kind, bit) in [(FileKind::State, 0), (FileKind::Snapshot, 1)] {
         for (size, path) in kind.files(&node.data) {

@@ -1,0 +1,104 @@
+//! Finds damage in an open log, and replaces its files. `node/repair.rs` decides when.
+
+use std::{io, sync::Arc};
+
+use tenure_platform::blocking::spawn_blocking;
+use tokio::sync::watch;
+
+use super::{Inner, LogError, LogReader, LogStore, sync::Job};
+use crate::{
+    damage::{Damage, is_damage, verify_checksums},
+    rocks,
+    state::AppliedInfo,
+};
+
+impl LogStore {
+    /// Lets replication wait for the repair of an unreadable entry that the state has applied. Any
+    /// other unreadable entry is an error, which stops Raft.
+    pub(crate) fn tolerate_damage_up_to(&self, applied: watch::Receiver<AppliedInfo>) {
+        let _ = self.inner.applied.set(applied);
+    }
+
+    /// Returns the record of the log's damage.
+    pub(crate) fn damage(&self) -> Option<&Arc<Damage>> {
+        self.inner.damage.as_ref()
+    }
+
+    /// Reads all files of the log at full speed. Returns the damage if a second read confirms it.
+    pub(crate) async fn find_damage(&self) -> io::Result<Option<LogError>> {
+        self.on_blocking_thread(|inner| {
+            let damage = inner.verify_files()?;
+            if damage.is_some() {
+                return inner.verify_files();
+            }
+            Ok(None)
+        })
+        .await
+    }
+
+    /// Returns the last entry that neither memory nor the disk can provide.
+    pub(crate) async fn last_unreadable_index(&self) -> io::Result<Option<u64>> {
+        self.on_blocking_thread(|inner| {
+            let on_disk = {
+                let memory = inner.memory();
+                memory.clamp(0..memory.first_cached_index())
+            };
+
+            for index in on_disk.rev() {
+                match inner.read_encoded(index) {
+                    Err(error) if is_damage(&error) => return Ok(Some(index)),
+                    // The entry may have been purged or truncated meanwhile.
+                    _ => {}
+                }
+            }
+            Ok(None)
+        })
+        .await
+    }
+
+    /// Stops or resumes compactions. RocksDB retries a failing one every second, and stops writes
+    /// once too many are overdue.
+    pub(crate) async fn set_compactions_paused(&self, is_paused: bool) -> io::Result<()> {
+        self.on_blocking_thread(move |inner| {
+            inner.with_db(|db| rocks::set_compactions_paused(db, is_paused))
+        })
+        .await
+    }
+
+    /// Replaces the log's files with a copy of its live entries. Writes wait meanwhile.
+    pub(crate) async fn rewrite(&self) -> io::Result<()> {
+        let gate = Arc::clone(&self.inner.write_gate).lock_owned().await;
+        self.run_job(|done| Job::Rewrite { gate, done }).await
+    }
+
+    async fn on_blocking_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Inner) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let inner = Arc::clone(&self.inner);
+        spawn_blocking(move || work(&inner))
+            .await
+            .map_err(io::Error::other)?
+    }
+}
+
+impl Inner {
+    /// Opens the log a second time, as the next start would, and verifies every block. Returns the
+    /// damage. A write-ahead file shows its damage by ending early.
+    fn verify_files(&self) -> io::Result<Option<LogError>> {
+        let verified = self.with_db(|db| {
+            db.disable_file_deletions()?;
+            let verified = LogReader::open_read_only(&self.data_dir)
+                .and_then(|copy| Ok(copy.inner.with_db(verify_checksums)?));
+            db.enable_file_deletions()?;
+
+            Ok::<_, rocksdb::Error>(verified)
+        })?;
+
+        match verified {
+            Ok(()) => Ok(None),
+            Err(error) if error.is_loss() || is_damage(&error) => Ok(Some(error)),
+            Err(error) => Err(io::Error::other(error)),
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Remembers that a node has repaired damaged files. A repair hides the damage, but not its cause, so
+//! the node reports it until an operator has verified the cluster.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use arc_swap::ArcSwapOption;
+
+use crate::files;
+
+/// The file in the data directory. It holds the description of the last repair.
+const FILE: &str = "repaired";
+
+/// The last repair that no manual check has followed.
+pub(crate) struct RepairRecord {
+    file: PathBuf,
+    last: ArcSwapOption<String>,
+}
+
+impl RepairRecord {
+    pub fn load(data_dir: &Path) -> io::Result<Self> {
+        let file = data_dir.join(FILE);
+        let last = match fs_err::read(&file) {
+            Ok(text) => Some(String::from_utf8_lossy(&text).trim_end().to_owned()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => return Err(error),
+        };
+
+        Ok(Self {
+            file,
+            last: ArcSwapOption::from_pointee(last),
+        })
+    }
+
+    pub fn last(&self) -> Option<Arc<String>> {
+        self.last.load_full()
+    }
+
+    /// Durably records that `part`, such as "Raft log", is about to be repaired. Blocks.
+    pub fn record(&self, part: &str) {
+        tracing::warn!(
+            "repairing this node's damaged {part} from its other data; check the disk, and see \
+             docs/operations/damaged-nodes.md"
+        );
+
+        self.last.store(Some(Arc::new(part.to_owned())));
+        if let Err(error) = files::replace_file(&self.file, format!("{part}\n").as_bytes()) {
+            tracing::error!(%error, "failed to store the repair; a restart will end its alert");
+        }
+    }
+
+    /// Forgets the repair `seen`, unless another one has followed it. Blocks.
+    pub fn clear(&self, seen: Arc<String>) -> io::Result<()> {
+        let seen = Some(seen);
+        let previous = self.last.compare_and_swap(&seen, None);
+        if previous.as_ref().map(Arc::as_ptr) != seen.as_ref().map(Arc::as_ptr) {
+            return Ok(());
+        }
+
+        files::remove_file_if_exists(&self.file)
+    }
+}
