@@ -2,6 +2,7 @@
 //! that fails to decode or decrypt must not, because it can be the same on every node.
 
 mod ffi;
+mod records;
 
 use std::{
     fmt::Display,
@@ -12,7 +13,10 @@ use std::{
 
 use tokio::sync::Notify;
 
-pub(crate) use self::ffi::{on_compaction_damage, verify_checksums};
+pub(crate) use self::{
+    ffi::{on_compaction_damage, verify_checksums},
+    records::check_record_types,
+};
 use crate::files;
 
 /// The file in a damaged database's directory. It holds the first error.
@@ -20,7 +24,7 @@ pub(crate) const FILE: &str = "damaged";
 /// The name of that file while it is written.
 pub(crate) const STAGED_FILE: &str = "damaged.new";
 
-/// Returns whether RocksDB reports wrong bytes, an unreadable sector or a missing table file. Its C
+/// Returns whether RocksDB reports wrong bytes, an unreadable sector or a missing file. Its C
 /// API provides only the text of an error.
 pub(crate) fn is_damage(error: &impl Display) -> bool {
     let text = error.to_string();
@@ -31,6 +35,7 @@ pub(crate) fn is_damage(error: &impl Display) -> bool {
         "While reading file sequentially",
         "No such file or directory: while link file to",
         "No such file or directory: While open a file for random read",
+        "No such file or directory: While opening a file for sequentially reading",
     ]
     .iter()
     .any(|sign| text.contains(sign))

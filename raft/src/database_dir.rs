@@ -172,6 +172,10 @@ pub(crate) fn is_table(name: &str) -> bool {
     is_numbered(name, "", ".sst")
 }
 
+pub(crate) fn is_write_ahead_file(name: &str) -> bool {
+    is_numbered(name, "", ".log")
+}
+
 /// Returns whether `name` is allowed in a snapshot. This also rules out path traversal.
 pub(crate) fn is_snapshot_file(name: &str) -> bool {
     name == "CURRENT"
@@ -186,7 +190,7 @@ fn is_database_file(name: &str) -> bool {
             name,
             "IDENTITY" | "LOCK" | damage::FILE | damage::STAGED_FILE
         )
-        || is_numbered(name, "", ".log")
+        || is_write_ahead_file(name)
         || is_numbered(name, "", ".dbtmp")
         || is_numbered(name, "OPTIONS-", ".dbtmp")
 }

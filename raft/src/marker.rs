@@ -49,19 +49,24 @@ pub struct Marker {
 impl Marker {
     /// Creates a preallocated, durable marker file with an empty mark.
     pub fn create(path: &Path) -> io::Result<Self> {
+        Self::create_with(path, Mark::default())
+    }
+
+    /// Like [`Self::create`], with this mark. Atomically replaces an existing file.
+    pub(crate) fn create_with(path: &Path, mark: Mark) -> io::Result<Self> {
         // Write to a temporary name, so that a crash cannot leave a marker without a valid slot.
         let staged = path.with_extension("new");
         files::remove_file_if_exists(&staged)?;
         let file = files::create_private_file(&staged)?;
         file.write_all_at(&vec![0; 2 * SLOT_STRIDE_BYTES as usize], 0)?;
-        file.write_all_at(&encode(1, &Mark::default()), SLOT_STRIDE_BYTES)?;
+        file.write_all_at(&encode(1, &mark), SLOT_STRIDE_BYTES)?;
         file.sync_all()?;
         fs_err::rename(&staged, path)?;
         files::sync_parent(path)?;
         Ok(Self {
             file,
             sequence: 1,
-            mark: Mark::default(),
+            mark,
         })
     }
 
@@ -122,6 +127,15 @@ impl Marker {
         if mark == self.mark {
             return Ok(());
         }
+        self.write(mark)
+    }
+
+    /// Stores the current mark in the other slot too, so that no damage can bring back an older one.
+    pub(crate) fn duplicate(&mut self) -> io::Result<()> {
+        self.write(self.mark)
+    }
+
+    fn write(&mut self, mark: Mark) -> io::Result<()> {
         let sequence = self.sequence + 1;
         self.file
             .write_all_at(&encode(sequence, &mark), (sequence % 2) * SLOT_STRIDE_BYTES)?;
@@ -184,7 +198,7 @@ fn decode(bytes: &[u8; SLOT_BYTES]) -> io::Result<Option<(u64, Mark)>> {
     let format = u32::from_be_bytes([bytes[4], bytes[5], bytes[6], bytes[7]]);
     if format != MARKER_FORMAT {
         return Err(io::Error::new(
-            io::ErrorKind::InvalidData,
+            io::ErrorKind::Unsupported,
             format!(
                 "the log marker has format {format}, this build reads {MARKER_FORMAT}: \
                  upgrade this node"

@@ -335,7 +335,7 @@ impl SurvivingNode {
 
     fn restart_log(&self, salvage: Salvage, vote: Vote, entries: &[Entry]) -> io::Result<()> {
         if !salvage.is_forked() {
-            RepairRecord::load(&self.data_dir)?.record("Raft log");
+            RepairRecord::load(&self.data_dir)?.add("Raft log");
         }
 
         self.distrust_initial_members()?;

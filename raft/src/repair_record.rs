@@ -4,7 +4,10 @@
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use arc_swap::ArcSwapOption;
@@ -18,6 +21,8 @@ const FILE: &str = "repaired";
 pub(crate) struct RepairRecord {
     file: PathBuf,
     last: ArcSwapOption<String>,
+    /// Whether the log is still damaged after a repair has failed.
+    is_log_unrepaired: AtomicBool,
 }
 
 impl RepairRecord {
@@ -32,6 +37,7 @@ impl RepairRecord {
         Ok(Self {
             file,
             last: ArcSwapOption::from_pointee(last),
+            is_log_unrepaired: AtomicBool::new(false),
         })
     }
 
@@ -39,8 +45,17 @@ impl RepairRecord {
         self.last.load_full()
     }
 
+    pub fn is_log_unrepaired(&self) -> bool {
+        self.is_log_unrepaired.load(Ordering::Relaxed)
+    }
+
+    pub fn set_log_unrepaired(&self, is_unrepaired: bool) {
+        self.is_log_unrepaired
+            .store(is_unrepaired, Ordering::Relaxed);
+    }
+
     /// Durably records that `part`, such as "Raft log", is about to be repaired. Blocks.
-    pub fn record(&self, part: &str) {
+    pub fn add(&self, part: &str) {
         tracing::warn!(
             "repairing this node's damaged {part} from its other data; check the disk, and see \
              docs/operations/damaged-nodes.md"

@@ -1,6 +1,6 @@
 //! Every RocksDB option that Tenure relies on, with its reason. No other module sets options.
 
-use std::path::Path;
+use std::{io, path::Path};
 
 use openraft::EntryPayload;
 use rocksdb::{
@@ -10,7 +10,7 @@ use rocksdb::{
 };
 use tenure_platform::is_simulated;
 
-use crate::types::Entry;
+use crate::{damage::check_record_types, types::Entry};
 
 const MIB: usize = 1 << 20;
 /// Default size of the state's cache of blocks, indexes and filters. It is shared by all generations (state
@@ -136,18 +136,23 @@ pub fn inspect_options() -> Result<Options, rocksdb::Error> {
 }
 
 /// Opens a database with [`inspect_options`].
-pub(crate) fn open_read_only(dir: &Path) -> Result<DB, rocksdb::Error> {
-    DB::open_for_read_only(&inspect_options()?, dir, false)
+pub(crate) fn open_read_only(dir: &Path) -> io::Result<DB> {
+    open_for_reading(dir, &inspect_options().map_err(io::Error::other)?)
 }
 
 /// Like [`open_read_only`], but skips unreadable table files and write-ahead records. Each read still
 /// verifies its checksum.
-pub(crate) fn open_damaged(dir: &Path) -> Result<DB, rocksdb::Error> {
-    let mut options = inspect_options()?;
+pub(crate) fn open_damaged(dir: &Path) -> io::Result<DB> {
+    let mut options = inspect_options().map_err(io::Error::other)?;
     options.set_paranoid_checks(false);
     options.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
 
-    DB::open_for_read_only(&options, dir, false)
+    open_for_reading(dir, &options)
+}
+
+fn open_for_reading(dir: &Path, options: &Options) -> io::Result<DB> {
+    check_record_types(dir)?;
+    DB::open_for_read_only(options, dir, false).map_err(io::Error::other)
 }
 
 /// Returns an empty batch with enough capacity for the contents of large entries, so that they are

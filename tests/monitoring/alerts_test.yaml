@@ -284,6 +284,21 @@ tests:
       - {alertname: TenureStorageReadError, eval_time: 26m}
   - interval: 1m
     input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="storage_repaired"}
+        values: 0x4 1x19 0x20
+    alert_rule_test:
+      - {alertname: TenureStorageRepaired, eval_time: 4m}
+      - alertname: TenureStorageRepaired
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: tenure, instance: a, kind: storage_repaired, severity: warning}
+            exp_annotations:
+              summary: a repaired damaged files, so its disk may be failing.
+              runbook: docs/operations/runbooks.md#tenurestoragerepaired
+      - {alertname: TenureProblem, eval_time: 20m}
+      - {alertname: TenureStorageRepaired, eval_time: 26m}
+  - interval: 1m
+    input_series:
       - series: tenure_problem{job="tenure",instance="a",kind="state_diverged"}
         values: 0x4 1x19 0x20
     alert_rule_test:

@@ -112,6 +112,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} failed to read its own data."
           runbook: docs/operations/runbooks.md#tenurestoragereaderror
+      - alert: TenureStorageRepaired
+        expr: tenure_problem{kind="storage_repaired"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} repaired damaged files, so its disk may be failing."
+          runbook: docs/operations/runbooks.md#tenurestoragerepaired
       - alert: TenureStateDiverged
         expr: tenure_problem{kind="state_diverged"} == 1
         labels: {severity: critical}
@@ -219,7 +225,7 @@ groups:
             kind!~"audit_blocked|audit_records_dropped",
             kind!~"backup_overdue|certificate_expiring|dead_non_voter|dead_voter|disk_nearly_full",
             kind!~"no_quorum|password_rotation_overdue|revocation_backlog|seal_check_failed|seal_provider_failing",
-            kind!~"state_check_failed|state_check_overdue|state_diverged|storage_read_error"
+            kind!~"state_check_failed|state_check_overdue|state_diverged|storage_read_error|storage_repaired"
           } == 1
           or (tenure_problem{kind="no_quorum"} == 1
             and on (namespace, job, instance) tenure_raft_non_voter == 1)

@@ -140,6 +140,7 @@ impl LogStore {
 
         let mut options = options.clone();
         let damage = watch_for_damage(&log_path, &mut options)?;
+        damage::check_record_types(&log_path)?;
         let db = DB::open(&options, &log_path)?;
         files::sync_dir(&log_path)?;
 

@@ -46,7 +46,7 @@ pub(super) fn database_path(log_dir: &Path) -> io::Result<PathBuf> {
     Ok(if is_switching { copy } else { log_dir.into() })
 }
 
-/// Writes a durable copy, and leaves the log as it is. `read` returns an encoded entry.
+/// Writes and verifies a durable copy, and leaves the log as it is. `read` returns an encoded entry.
 pub(super) fn write_copy(
     log_dir: &Path,
     contents: Contents,
@@ -62,7 +62,12 @@ pub(super) fn write_copy(
     }
     damage::crash_point("log_rewrite::filled");
 
+    // An earlier copy may be the only database.
     let copy = log_dir.join(COPY_DIR);
+    if database_path(log_dir)? == copy {
+        switch(log_dir)?;
+    }
+
     database_dir::remove(&copy)?;
     fs_err::rename(&staged, copy)?;
     files::sync_dir(log_dir)
@@ -101,7 +106,8 @@ fn fill(
         .map_err(io::Error::other)?;
     drop(db);
 
-    files::sync_dir(dir)
+    files::sync_dir(dir)?;
+    damage::verify_checksums(&rocks::open_read_only(dir)?)
 }
 
 /// Replaces the files of a closed log with those of the copy. The caller must hold the log's lock.

@@ -29,7 +29,7 @@ const REPLACED_LOGS_DIR: &str = "damaged-log";
 pub(crate) enum WalDamage {
     /// It ends the log, as at a normal start.
     Stop,
-    /// The records after it are read. It may have replaced entries that another leader sent.
+    /// The records after it are read. If the skipped record was a truncation, its entries reappear.
     Skip,
 }
 
@@ -105,13 +105,23 @@ impl Salvage {
             return false;
         };
 
-        let has_synced_entry = |synced: LogId| {
-            Some(synced.index()) <= bounds.purged.index()
-                || (Some(synced.index()) <= bounds.last.index()
-                    && (self.inner.read_entry(synced.index()))
-                        .is_ok_and(|entry| entry.log_id == synced))
-        };
-        self.purged.index() <= bounds.purged.index() && mark.last.is_none_or(has_synced_entry)
+        let is_included =
+            |synced: LogId| Some(synced.index()) <= bounds.purged.index() || self.has_entry(synced);
+        self.purged.index() <= bounds.purged.index() && mark.last.is_none_or(is_included)
+    }
+
+    /// Returns whether `id` is the base or one of the salvaged entries. Blocks.
+    pub fn has_entry(&self, id: LogId) -> bool {
+        let bounds = self.reader().bounds();
+        let is_salvaged =
+            (bounds.purged.next_index()..bounds.last.next_index()).contains(&id.index());
+
+        bounds.purged == Some(id)
+            || (is_salvaged
+                && self
+                    .inner
+                    .read_entry(id.index())
+                    .is_ok_and(|entry| entry.log_id == id))
     }
 
     /// Returns the last membership among the readable entries that a gap cuts off. Blocks.
@@ -150,10 +160,11 @@ impl Salvage {
         self.rewrite(Some(vote), entries)?;
 
         // The marker changes last, so that the node never starts without the new entries.
-        Marker::create(&data_dir.join(MARKER_FILE))?.set(Mark {
+        let mark = Mark {
             last: entries.last().map(|entry| entry.log_id),
             vote: Some(vote),
-        })
+        };
+        Marker::create_with(&data_dir.join(MARKER_FILE), mark).map(drop)
     }
 
     fn rewrite(&self, vote: Option<Vote>, appended: &[Entry]) -> io::Result<()> {
@@ -185,20 +196,16 @@ fn open_database(path: &Path, wal: WalDamage) -> Result<Option<DB>, LogError> {
         return Ok(None);
     }
 
-    // The lenient options also skip damaged records, so they come last.
+    // RocksDB cannot skip damaged tables without also skipping damaged records, so that comes last.
     let opened = match wal {
         WalDamage::Stop => rocks::open_read_only(path).ok(),
         WalDamage::Skip => None,
     };
     match opened.map_or_else(|| rocks::open_damaged(path), Ok) {
         Ok(db) => Ok(Some(db)),
-        Err(error) if is_damage(&error) || is_missing_file(&error) => Ok(None),
+        Err(error) if is_damage(&error) => Ok(None),
         Err(error) => Err(error.into()),
     }
-}
-
-fn is_missing_file(error: &rocksdb::Error) -> bool {
-    error.as_ref().contains("No such file or directory")
 }
 
 /// Returns the last entry of the unbroken run that follows `base`.

@@ -19,7 +19,7 @@ use tenure_platform::{
 };
 use tokio::sync::{OwnedMutexGuard, oneshot};
 
-use super::{Inner, keys, rewrite};
+use super::{Inner, keys, open::MARKER_FILE, rewrite};
 use crate::{
     codec,
     limits::LOG_SYNC_JOBS_MAX,
@@ -245,7 +245,10 @@ impl SyncThread {
                     ..self.marker.mark()
                 };
                 let result = self
-                    .run_unless_failed(async |thread| thread.sync(mark).await)
+                    .run_unless_failed(async |thread| {
+                        thread.sync(mark).await?;
+                        thread.marker.duplicate()
+                    })
                     .await;
                 self.failed = Some("the log has lost acknowledged entries".to_owned());
                 reply(done, result);
@@ -259,15 +262,20 @@ impl SyncThread {
         }
     }
 
-    /// Replaces the database. A failure to copy it, as on a full disk, leaves the log usable.
+    /// Replaces the database and the marker. A failure to copy it, as on a full disk, leaves the log usable.
     async fn rewrite(&mut self) -> io::Result<()> {
         if let Some(failure) = &self.failed {
             return Err(io::Error::other(failure.clone()));
         }
 
         rewrite::copy_live_entries(&self.inner)?;
-        self.run_unless_failed(async |thread| rewrite::switch_to_copy(&thread.inner))
-            .await
+        self.run_unless_failed(async |thread| {
+            let marker_path = thread.inner.data_dir.join(MARKER_FILE);
+            thread.marker = Marker::create_with(&marker_path, thread.marker.mark())?;
+
+            rewrite::switch_to_copy(&thread.inner)
+        })
+        .await
     }
 
     /// Truncates the log. The marker is lowered first, so a crash in between leaves a log that is

@@ -113,8 +113,8 @@ pub(super) async fn acknowledge_repair(core: &Core, round: &StateCheckRound, rep
         return;
     }
 
-    let repairs = Arc::clone(&core.repairs);
-    if let Err(error) = run_blocking(move || Ok(repairs.clear(repair)?)).await {
+    let record = Arc::clone(&core.repair_record);
+    if let Err(error) = run_blocking(move || Ok(record.clear(repair)?)).await {
         tracing::warn!(%error, "failed to remove the record of a repair");
     }
 }

@@ -274,7 +274,7 @@ pub(crate) struct Core {
     raft: Raft<TypeConfig, StateMachine>,
     log: LogStore,
     state: State,
-    repairs: Arc<RepairRecord>,
+    repair_record: Arc<RepairRecord>,
     clock: Arc<ClusterClock>,
     reads: Reads,
     started: Instant,

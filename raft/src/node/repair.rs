@@ -17,26 +17,64 @@ const REREAD_DELAY: Duration = Duration::from_secs(30);
 /// The limit of both delays.
 const DELAY_MAX: Duration = Duration::from_secs(3600);
 const DAMAGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A longer log is purged before it is copied, even if all of its entries are readable.
+const UNPURGED_COPY_BYTES_MAX: u64 = 32 << 20;
 /// Timeout for Raft to build a snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Core {
     /// Records that `part` is about to be repaired.
     pub(super) async fn record_repair(&self, part: &'static str) -> io::Result<()> {
-        let repairs = Arc::clone(&self.repairs);
+        let record = Arc::clone(&self.repair_record);
         run_blocking(move || {
-            repairs.record(part);
+            record.add(part);
             Ok(())
         })
         .await
     }
+
+    /// Returns the verified snapshot if the log is so long that writes would wait long for its copy.
+    async fn snapshot_for_shorter_copy(&self) -> Option<SnapshotDir> {
+        self.log.purge_point_for(UNPURGED_COPY_BYTES_MAX)?;
+        let snapshot = self.state.stored_snapshot()?;
+
+        verify(&snapshot).await.is_ok().then_some(snapshot)
+    }
+
+    /// Purges the log up to a verified snapshot, and copies the rest to new files.
+    async fn replace_log(&self, snapshot: Option<SnapshotDir>) -> io::Result<()> {
+        self.record_repair("Raft log").await?;
+
+        if let Some(upto) = snapshot.and_then(|snapshot| snapshot.meta().last_log_id.index()) {
+            while self.log.purged().index() < Some(upto) {
+                let purge = self.raft.trigger().purge_log(upto).await;
+                purge.map_err(io::Error::other)?;
+                sleep(TICK).await;
+            }
+            damage::crash_point("log_repair::purged");
+        }
+
+        self.log.rewrite().await?;
+        if let Some(error) = self.log.find_damage().await? {
+            return Err(io::Error::other(error));
+        }
+
+        tracing::warn!("repaired the Raft log");
+        Ok(())
+    }
 }
 
 impl Node {
+    /// Returns whether this node's log is damaged, and its last repair has failed.
+    pub fn is_log_unrepaired(&self) -> bool {
+        self.core()
+            .is_some_and(|core| core.repair_record.is_log_unrepaired())
+    }
+
     /// Returns the part of its data that this node last repaired, such as "Raft log", unless a manual
     /// state check has passed since.
     pub fn unverified_repair(&self) -> Option<Arc<String>> {
-        self.core()?.repairs.last()
+        self.core()?.repair_record.last()
     }
 
     /// Reads a damaged state again from time to time, because a read error can be transient. A state
@@ -73,9 +111,12 @@ impl Node {
             let mut delay = REPAIR_RETRY_DELAY;
             while let Err(error) = self.repair_log(core).await {
                 tracing::error!(%error, "failed to repair the Raft log; retrying in {delay:?}");
+                core.repair_record.set_log_unrepaired(true);
+
                 sleep(delay).await;
                 delay = DELAY_MAX.min(delay * 2);
             }
+            core.repair_record.set_log_unrepaired(false);
         }
     }
 
@@ -89,15 +130,15 @@ impl Node {
             tracing::warn!(%error, "failed to flush the state before a repair of the Raft log");
         }
 
-        let unreadable = core.log.last_unreadable_index().await?;
-        if let Some(index) = unreadable {
-            self.purge_unreadable_entries(core, index).await?;
-        }
+        if let Some(index) = core.log.last_unreadable_index().await? {
+            let snapshot = self.find_snapshot_with(core, index).await?;
 
-        if unreadable.is_some() || core.log.find_damage().await?.is_some() {
-            core.record_repair("Raft log").await?;
-            core.log.rewrite().await?;
-            tracing::warn!("repaired the Raft log");
+            // Raft postpones a purge while it is sending those entries to a follower.
+            self.shared.peers.progress().abandon_entries(index);
+            core.replace_log(Some(snapshot)).await?;
+        } else if core.log.find_damage().await?.is_some() {
+            core.replace_log(core.snapshot_for_shorter_copy().await)
+                .await?;
         } else {
             core.log.set_compactions_paused(false).await?;
             tracing::warn!("the Raft log that was reported as damaged is readable again");
@@ -107,12 +148,12 @@ impl Node {
         run_blocking(move || Ok(damage.map_or(Ok(()), |damage| damage.clear())?)).await
     }
 
-    /// Purges the log up to a snapshot that includes the entry `last`. Stops the node if it has not
+    /// Returns a verified snapshot that includes the entry `index`. Stops the node if it has not
     /// applied that entry.
-    async fn purge_unreadable_entries(&self, core: &Core, last: u64) -> io::Result<()> {
-        if last > core.state.applied().index {
+    async fn find_snapshot_with(&self, core: &Core, index: u64) -> io::Result<SnapshotDir> {
+        if index > core.state.applied().index {
             tracing::error!(
-                index = last,
+                index,
                 "stopping: an entry of the Raft log is damaged, and this node has no other copy of \
                  it. See docs/operations/damaged-nodes.md"
             );
@@ -120,28 +161,16 @@ impl Node {
             return std::future::pending().await;
         }
 
-        let includes_last =
-            |snapshot: &SnapshotDir| snapshot.meta().last_log_id.index() >= Some(last);
-        let stored = core.state.stored_snapshot().filter(includes_last);
-        let snapshot = match stored {
-            Some(stored) if verify(&stored).await.is_ok() => stored,
-            _ => self.replace_snapshot(core).await?,
-        };
-        let upto = snapshot.meta().last_log_id.index();
-        let Some(upto) = upto.filter(|_| includes_last(&snapshot)) else {
-            return Err(io::Error::other("the snapshot ends before the damage"));
-        };
-
-        // Raft postpones a purge while it is sending those entries to a follower.
-        self.shared.peers.progress().abandon_entries(last);
-        while core.log.purged().index() < Some(upto) {
-            let purge = core.raft.trigger().purge_log(upto).await;
-            purge.map_err(io::Error::other)?;
-            sleep(TICK).await;
+        let has_entry = |snapshot: &SnapshotDir| snapshot.meta().last_log_id.index() >= Some(index);
+        if let Some(stored) = core.state.stored_snapshot().filter(has_entry)
+            && verify(&stored).await.is_ok()
+        {
+            return Ok(stored);
         }
 
-        damage::crash_point("log_repair::purged");
-        Ok(())
+        // Raft ignores the request while it is building an earlier snapshot.
+        let built = Some(self.replace_snapshot(core).await?).filter(has_entry);
+        built.ok_or_else(|| io::Error::other("the new snapshot ends before the damage"))
     }
 
     /// Verifies the state, and replaces the snapshot with a verified one of it.

@@ -196,7 +196,7 @@ impl Node {
             let Storage {
                 log,
                 state,
-                repairs,
+                repair_record,
             } = storage::open(&shared.config.data_dir, cluster_id, observer)
                 .await
                 .map_err(|error| open_error(&shared.config.data_dir, error))?;
@@ -241,7 +241,7 @@ impl Node {
                 raft,
                 log,
                 state,
-                repairs,
+                repair_record,
                 clock,
                 reads,
                 started: Instant::now(),

@@ -54,7 +54,7 @@ impl Node {
                 continue;
             };
 
-            let earlier_repair = core.repairs.last();
+            let earlier_repair = core.repair_record.last();
             let scan = async {
                 self.scan(core, &round).await;
                 std::future::pending().await

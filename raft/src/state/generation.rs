@@ -22,7 +22,7 @@ use super::{
     rows_read::RowsRead,
 };
 use crate::{
-    codec, database_dir,
+    codec, damage, database_dir,
     database_stats::DatabaseStats,
     files,
     limits::BASELINE_CLUSTER_VERSION,
@@ -60,6 +60,7 @@ impl Generation {
 
         let mut options = rocks::state_options(cache)?;
         let integrity = Integrity::attach(&dir, &mut options)?;
+        damage::check_record_types(&dir)?;
         let db = DB::open(&options, &dir)?;
 
         match db.get(keys::CLUSTER)? {

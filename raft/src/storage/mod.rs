@@ -28,6 +28,7 @@ use crate::{
     damage::is_damage,
     log::{self, LogReader, LogStore, Salvage, WalDamage},
     repair_record::RepairRecord,
+    snapshot::VerifiedSnapshots,
     state::{AppliedInfo, ApplyObserver, State, StateMachine, StoredState, StoredStates},
     types::{LogId, StoredMembership, Vote},
 };
@@ -36,7 +37,7 @@ use crate::{
 pub(crate) struct Storage {
     pub log: LogStore,
     pub state: State,
-    pub repairs: Arc<RepairRecord>,
+    pub repair_record: Arc<RepairRecord>,
 }
 
 /// A data directory that is being opened.
@@ -45,7 +46,7 @@ struct Directory {
     path: PathBuf,
     cluster_id: [u8; 16],
     observer: Arc<dyn ApplyObserver>,
-    repairs: Arc<RepairRecord>,
+    repair_record: Arc<RepairRecord>,
 }
 
 /// The content that a data directory has once it is reconciled.
@@ -80,7 +81,7 @@ pub(crate) async fn open(
         path: data_dir.to_owned(),
         cluster_id,
         observer,
-        repairs: Arc::new(RepairRecord::load(data_dir)?),
+        repair_record: Arc::new(RepairRecord::load(data_dir)?),
     };
 
     let error = match dir.open().await {
@@ -107,13 +108,13 @@ impl Directory {
         let mut storage = Storage {
             state: self.open_or_rebuild_state(&mut reader).await?,
             log,
-            repairs: Arc::clone(&self.repairs),
+            repair_record: Arc::clone(&self.repair_record),
         };
 
         let applied = storage.state.view()?.applied_record().log_id;
         let repairs = reconcile(&mut reader, applied, storage.state.snapshot_log_id()).await?;
         if repairs.builds_snapshot && storage.state.snapshot_log_id().is_none() {
-            self.run_blocking(Self::record_damaged_snapshot).await?;
+            self.record_damaged_snapshot().await?;
         }
         storage.repair(&repairs).await?;
 
@@ -199,7 +200,15 @@ pub(crate) fn inspect_remains(
         stored.snapshot
     };
 
-    let salvage = Salvage::open(data_dir, base, WalDamage::Skip)?;
+    // Keep the applied entries too where possible, because the state may be damaged as well.
+    let snapshots = VerifiedSnapshots::read(data_dir, &cluster_id)?;
+    let snapshot = snapshots
+        .intact
+        .and_then(|intact| intact.meta().last_log_id);
+    let mut salvage = Salvage::open(data_dir, snapshot, WalDamage::Skip)?;
+    if base.is_some_and(|applied| !salvage.has_entry(applied)) {
+        salvage = Salvage::open(data_dir, base, WalDamage::Skip)?;
+    }
     let log = salvage.reader();
 
     Ok((Inspection::new(newest, log.bounds().last, log), salvage))

@@ -41,7 +41,7 @@ impl Directory {
         };
 
         self.run_blocking(move |dir| {
-            dir.repairs.record("Raft log");
+            dir.repair_record.add("Raft log");
             salvage.replace_log()?;
 
             // A start would not recognize a damaged snapshot as its own.
@@ -104,7 +104,7 @@ impl Directory {
         self.run_blocking(move |dir| {
             drop(opened);
 
-            dir.repairs.record("state");
+            dir.repair_record.add("state");
             if let Err(error) = state::set_aside(&dir.path, &damaged_snapshots) {
                 tracing::error!(%error, "failed to set the damaged state aside");
             }
@@ -169,14 +169,17 @@ impl Directory {
         Ok(())
     }
 
-    /// Records a repair if the snapshot that the start must build replaces a damaged one. Blocks.
-    pub(super) fn record_damaged_snapshot(&self) -> Result<(), OpenError> {
-        let snapshots = VerifiedSnapshots::read(&self.path, &self.cluster_id);
-        if snapshots.is_ok_and(|snapshots| !snapshots.damaged.is_empty()) {
-            self.repairs.record("Raft snapshot");
-        }
+    /// Records a repair if the snapshot that the start must build replaces a damaged one.
+    pub(super) async fn record_damaged_snapshot(&self) -> Result<(), OpenError> {
+        let snapshots = self.verify_snapshots().await.unwrap_or_default();
 
-        Ok(())
+        self.run_blocking(move |dir| {
+            if !snapshots.damaged.is_empty() {
+                dir.repair_record.add("Raft snapshot");
+            }
+            Ok(())
+        })
+        .await
     }
 
     async fn verify_snapshots(&self) -> Result<VerifiedSnapshots, OpenError> {

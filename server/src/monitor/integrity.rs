@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::{problems::Problems, state::read_errors, telemetry::OptionalGauge};
 
-/// Problem kind: this node's state is damaged, or a read of it has failed.
+/// Problem kind: this node's state or log is damaged, or a read of its state has failed.
 const STORAGE_READ_ERROR: &str = "storage_read_error";
 /// Problem kind: this node has repaired damaged files, and no manual state check has passed since.
 const STORAGE_REPAIRED: &str = "storage_repaired";
@@ -129,6 +129,14 @@ impl IntegrityCheck {
 fn describe_read_errors(node: &Node) -> Option<String> {
     if node.is_damaged() {
         return Some(describe_suspect(node, "is damaged on its disk"));
+    }
+
+    if node.is_log_unrepaired() {
+        return Some(
+            "This node's Raft log is damaged, and its repair has failed. See the log for the cause, \
+             and follow docs/operations/damaged-nodes.md."
+                .to_owned(),
+        );
     }
 
     // Nothing shows that such a fault has ended, so the problem lasts until the node restarts.

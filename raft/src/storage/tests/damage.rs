@@ -298,6 +298,52 @@ async fn the_only_member_recovers_without_its_log_or_marker() {
 }
 
 #[tokio::test]
+async fn a_recovery_keeps_the_entries_that_can_rebuild_a_damaged_state() {
+    let dir = directory(&[1], 6).await;
+    dir.flip_row("state", 4);
+    dir.mark_state_damaged();
+    fs::remove_file(dir.path().join("marker")).unwrap();
+
+    let survivor = SurvivingNode::open(dir.path()).await.unwrap();
+    survivor.make_sole_member(Vec::new()).await.unwrap();
+
+    dir.assert_has_all_rows().await;
+}
+
+#[tokio::test]
+async fn a_missing_manifest_is_damage() {
+    for part in ["state", "log"] {
+        let dir = directory(&[1], LAST as usize).await;
+        for path in contents(&dir.path().join(part)).into_keys() {
+            if path.to_string_lossy().contains("MANIFEST") {
+                fs::remove_file(path).unwrap();
+            }
+        }
+
+        if part == "log" {
+            let survivor = SurvivingNode::open(dir.path()).await.unwrap();
+            survivor.make_sole_member(Vec::new()).await.unwrap();
+        }
+
+        dir.assert_has_all_rows().await;
+    }
+}
+
+#[tokio::test]
+async fn a_rewrite_restores_a_lost_marker() {
+    let dir = directory(&[1], 6).await;
+    let log = LogStore::open(dir.path()).unwrap();
+    fs::remove_file(dir.path().join("marker")).unwrap();
+    assert!(log.find_damage().await.unwrap().is_some());
+
+    log.rewrite().await.unwrap();
+
+    assert!(log.find_damage().await.unwrap().is_none());
+    let mark = Marker::read(&dir.path().join("marker")).unwrap();
+    assert_eq!(mark.last, Some(log_id(1, LAST)));
+}
+
+#[tokio::test]
 async fn a_short_log_is_not_recovered_if_anything_shows_another_member() {
     let mut grown = large_history(&[1]);
     grown[LAST as usize].payload = EntryPayload::Membership(membership(&[1, 2]));

@@ -21,13 +21,26 @@ use crate::{ALL_NODES, TestResult, other_nodes_of, run, start};
 
 const SECRETS: usize = 80;
 const SECRET_BYTES: usize = 32 << 10;
+/// RocksDB compacts the state once it has this many tables.
+const COMPACTION_TABLES: usize = 4;
 
 /// Damages a secret in every large table of the state and the snapshot.
-fn damage_secrets(cluster: &mut ServerCluster, index: usize) -> TestResult {
+async fn damage_secrets(cluster: &mut ServerCluster, index: usize) -> TestResult {
     let node = cluster.node_mut(index)?;
-    node.process()?.pause();
 
-    eprintln!("TABLES {:?}", FileKind::State.files(&node.data));
+    // A running compaction may have read its tables already, and would replace them with an intact one.
+    wait_until("no compaction is due", WAIT_TIMEOUT, async || {
+        node.process()?.pause();
+        let tables = FileKind::State.files(&node.data);
+        if tables.len() < COMPACTION_TABLES {
+            return Ok(());
+        }
+
+        node.process()?.resume();
+        Err(format!("the state has {tables:?}"))
+    })
+    .await?;
+
     // The two can share a file, so they get different bits.
     for (kind, bit) in [(FileKind::State, 0), (FileKind::Snapshot, 1)] {
         for (size, path) in kind.files(&node.data) {
@@ -193,7 +206,7 @@ fn a_join_does_not_copy_the_leaders_damage() {
     run(async |scenario| {
         let mut cluster = filled_cluster(scenario, 3).await?;
         let damaged = cluster.wait_active().await?;
-        damage_secrets(&mut cluster, damaged)?;
+        damage_secrets(&mut cluster, damaged).await?;
 
         let joined = cluster.add_node().await?;
         cluster.unseal(joined).await?;
@@ -216,7 +229,7 @@ fn a_damaged_standby_withdraws_across_restarts_and_keeps_voting() {
 
         // The check must not be misled by the cache.
         ensure!(count_unreadable(&cluster, damaged).await? == 0, "a secret is unreadable");
-        damage_secrets(&mut cluster, damaged)?;
+        damage_secrets(&mut cluster, damaged).await?;
         expect_verdict(&cluster, active, 2, " damaged ").await?;
 
         restart_suspect(&mut cluster, damaged).await?;
@@ -247,7 +260,7 @@ fn a_node_keeps_voting_after_a_compaction_finds_damage() {
         let mut cluster = filled_cluster(scenario, 3).await?;
         let active = cluster.wait_active().await?;
         let [damaged, other] = other_nodes_of(active);
-        damage_secrets(&mut cluster, damaged)?;
+        damage_secrets(&mut cluster, damaged).await?;
         cluster.node_mut(other)?.kill();
 
         for mount in ["second", "third", "fourth"] {
@@ -265,7 +278,7 @@ fn a_single_node_serves_what_it_can_until_a_restore_repairs_it() {
     run(async |scenario| {
         let mut cluster = filled_cluster(scenario, 1).await?;
         let backup = save(&cluster.client()?).await?;
-        damage_secrets(&mut cluster, 0)?;
+        damage_secrets(&mut cluster, 0).await?;
 
         expect_verdict(&cluster, 0, 2, " damaged ").await?;
         let unreadable = count_unreadable(&cluster, 0).await?;

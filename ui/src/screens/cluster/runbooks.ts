@@ -57,6 +57,13 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "Run tenure operator raft verify to find out which members are healthy, and save a snapshot from one.",
     "Keep the node's data directory, and replace the node on a healthy disk, one node at a time.",
   ),
+  storage_repaired: runbook(
+    "The node repaired damaged files",
+    "operations/runbooks.md#tenurestoragerepaired",
+    "Read the node's log for the damaged file, and the kernel log for disk errors.",
+    "If the disk is at fault, or the problem returns, replace the node on another disk.",
+    "Run tenure operator raft verify. The problem ends when that check passes.",
+  ),
   state_diverged: runbook(
     "The node's state differs from the majority's",
     "operations/runbooks.md#tenurestatediverged",
