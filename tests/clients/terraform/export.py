@@ -53,7 +53,7 @@ GLOBAL = [
 ]
 # Key material, generated IDs, times and counters.
 GENERATED = {"accessor", "uuid", "id", "issuer_id", "key_id", "keys", "ca_chain", "modify_index", "counter", "counting"}
-GENERATED |= {"creation_time", "last_update_time", "last_vault_rotation"}
+GENERATED |= {"creation_time", "last_update_time", "last_vault_rotation", "next_vault_rotation"}
 # The names that a read returns only if the last write used them.
 LEGACY = {"ttl": "token_ttl", "policies": "token_policies"}
 

@@ -1,5 +1,6 @@
 // Sends the request of a generated form.
 import { type Envelope, send } from "../../api/http";
+import { omitsDescendants } from "../../api/namespaces";
 import { toast } from "../../components/toast";
 import { download } from "../../components/values";
 import { isObject, parseJson } from "../../lib/json";
@@ -38,8 +39,10 @@ export async function execute(
     query: method === "LIST" ? { ...query, list: "true" } : query,
   });
   if (response.status === 404) {
-    const { warnings } = (await response.json().catch(() => ({}))) as Partial<Envelope>;
-    return { response: { data: { keys: [] }, warnings }, text: "" };
+    const empty = (await response.json().catch(() => ({}))) as Partial<Envelope> & { errors?: string[] };
+    // An empty list reports its omission as an error, because Vault's clients take a warning for a result.
+    const omissions = (empty.errors ?? []).filter((error) => omitsDescendants([error]));
+    return { response: { data: { keys: [] }, warnings: [...(empty.warnings ?? []), ...omissions] }, text: "" };
   }
   if (response.status !== 204 && !response.headers.get("Content-Type")?.includes("json")) {
     download(path.replace(/\W+/g, "-"), await response.blob());
