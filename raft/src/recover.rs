@@ -79,7 +79,8 @@ pub enum RecoverError {
     #[error(
         "this node's Raft log is damaged or has lost data, and its cluster has other members. \
          Recover one of those instead. If the node starts, it has repaired its log: stop it and try \
-         again. Otherwise move its data directory aside and join the cluster as a new node"
+         again. Otherwise move its data directory aside, and join the cluster as a new node. If \
+         no member can be recovered, restore a snapshot"
     )]
     LostWithOtherMembers,
     /// Reading the identity failed.

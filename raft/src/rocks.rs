@@ -10,7 +10,7 @@ use rocksdb::{
 };
 use tenure_platform::is_simulated;
 
-use crate::{damage::check_record_types, types::Entry};
+use crate::{damage::check_record_types, files, types::Entry};
 
 const MIB: usize = 1 << 20;
 /// Default size of the state's cache of blocks, indexes and filters. It is shared by all generations (state
@@ -148,6 +148,23 @@ pub(crate) fn open_damaged(dir: &Path) -> io::Result<DB> {
     options.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
 
     open_for_reading(dir, &options)
+}
+
+/// Replaces the manifest of a closed log with one that lists all readable files. It deletes the others,
+/// so `dir` must be a copy.
+pub(crate) fn rebuild_log_manifest(dir: &Path) -> io::Result<()> {
+    files::remove_file_if_exists(&dir.join("CURRENT"))?;
+    check_record_types(dir)?;
+
+    let mut options = log_options().map_err(io::Error::other)?;
+    options.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
+    DB::repair(&options, dir).map_err(io::Error::other)?;
+
+    // RocksDB moves the files that it has replaced there.
+    match fs_err::remove_dir_all(dir.join("lost")) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
 }
 
 fn open_for_reading(dir: &Path, options: &Options) -> io::Result<DB> {

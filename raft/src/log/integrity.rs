@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 use tenure_platform::blocking::spawn_blocking;
 use tokio::sync::watch;
 
-use super::{Inner, LogError, LogReader, LogStore, sync::Job};
+use super::{Inner, LogReader, LogStore, sync::Job};
 use crate::{
     damage::{Damage, is_damage, verify_checksums},
     rocks,
@@ -25,7 +25,7 @@ impl LogStore {
     }
 
     /// Reads all files of the log at full speed. Returns the damage if a second read confirms it.
-    pub(crate) async fn find_damage(&self) -> io::Result<Option<LogError>> {
+    pub(crate) async fn find_damage(&self) -> io::Result<Option<String>> {
         self.on_blocking_thread(|inner| {
             let damage = inner.verify_files()?;
             if damage.is_some() {
@@ -85,7 +85,7 @@ impl LogStore {
 impl Inner {
     /// Opens the log a second time, as the next start would, and verifies every block. Returns the
     /// damage. A write-ahead file shows its damage by ending early.
-    fn verify_files(&self) -> io::Result<Option<LogError>> {
+    fn verify_files(&self) -> io::Result<Option<String>> {
         let verified = self.with_db(|db| {
             db.disable_file_deletions()?;
             let verified = LogReader::open_read_only(&self.data_dir)
@@ -97,7 +97,11 @@ impl Inner {
 
         match verified {
             Ok(()) => Ok(None),
-            Err(error) if error.is_loss() || is_damage(&error) => Ok(Some(error)),
+            // The advice in these errors is for a node that cannot start.
+            Err(error) if error.is_loss() => Ok(Some(
+                "the Raft log's write-ahead file or marker is damaged".to_owned(),
+            )),
+            Err(error) if is_damage(&error) => Ok(Some(error.to_string())),
             Err(error) => Err(io::Error::other(error)),
         }
     }

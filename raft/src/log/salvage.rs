@@ -1,7 +1,11 @@
 //! Reads what remains of a stopped node's log, when that is damaged or short, and replaces the log with
 //! it. The caller decides whether losing the rest is safe.
 
-use std::{io, path::Path, sync::Arc};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use openraft::{EntryPayload, LogIdOptionExt};
 use rocksdb::DB;
@@ -18,6 +22,7 @@ use crate::{
     database_dir, files,
     marker::{FORKED_INDEX, Mark, Marker},
     rocks,
+    snapshot::{self, INCOMING_DIR},
     types::{Entry, LogId, Membership, Vote},
 };
 
@@ -40,13 +45,56 @@ pub(crate) struct Salvage {
     mark: Option<Mark>,
     /// The purge point that the log records, if that is readable.
     purged: Option<LogId>,
+    /// The files that `inner` reads, if they are not the log's own.
+    _copy: Option<IndexedCopy>,
+}
+
+/// A temporary copy of a log, whose manifest RocksDB has rebuilt from the other files.
+struct IndexedCopy(PathBuf);
+
+impl IndexedCopy {
+    fn create(data_dir: &Path, db_path: &Path) -> io::Result<Self> {
+        // A start empties this directory, in case the process is killed.
+        let copy = Self(snapshot::unused_path(&data_dir.join(INCOMING_DIR), ""));
+        database_dir::copy(db_path, &copy.0)?;
+
+        rocks::rebuild_log_manifest(&copy.0)?;
+        Ok(copy)
+    }
+}
+
+impl Drop for IndexedCopy {
+    fn drop(&mut self) {
+        let _ = fs_err::remove_dir_all(&self.0);
+    }
 }
 
 impl Salvage {
-    /// Reads the entries after `base`, the last entry of a state. Writes nothing. Blocks.
+    /// Reads the entries after `base`, the last entry of a state. Leaves the log as it is. Blocks.
     pub fn open(data_dir: &Path, base: Option<LogId>, wal: WalDamage) -> Result<Self, LogError> {
+        let db_path = rewrite::database_path(&open::dir(data_dir))?;
+        let direct = Self::read(data_dir, open_database(&db_path, wal)?, base, None)?;
+        if wal == WalDamage::Stop || direct.is_complete() {
+            return Ok(direct);
+        }
+
+        // A damaged manifest hides intact files.
+        let Ok(copy) = IndexedCopy::create(data_dir, &db_path) else {
+            return Ok(direct);
+        };
+        let copied = Self::read(data_dir, open_database(&copy.0, wal)?, base, Some(copy))?;
+
+        let is_longer = copied.reader().bounds().last > direct.reader().bounds().last;
+        Ok(if is_longer { copied } else { direct })
+    }
+
+    fn read(
+        data_dir: &Path,
+        db: Option<DB>,
+        base: Option<LogId>,
+        copy: Option<IndexedCopy>,
+    ) -> Result<Self, LogError> {
         let mark = Marker::read(&data_dir.join(MARKER_FILE)).ok();
-        let db = open_database(&rewrite::database_path(&data_dir.join(LOG_DIR))?, wal)?;
         if let Some(Ok(Some(format))) = db.as_ref().map(|db| db.get(keys::FORMAT)) {
             open::check_format(&format)?;
         }
@@ -79,6 +127,7 @@ impl Salvage {
             inner: Arc::new(inner),
             mark,
             purged,
+            _copy: copy,
         })
     }
 

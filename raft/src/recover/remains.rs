@@ -30,7 +30,7 @@ pub enum LogFault {
 }
 
 /// Returns a directory's content after its last entry. If its log does not open, also returns the
-/// entries that remain. Writes nothing.
+/// entries that remain. Changes no data.
 pub(super) async fn inspect(
     data_dir: &Path,
     identity: &NodeIdentity,

@@ -113,8 +113,9 @@ impl Directory {
 
         let applied = storage.state.view()?.applied_record().log_id;
         let repairs = reconcile(&mut reader, applied, storage.state.snapshot_log_id()).await?;
-        if repairs.builds_snapshot && storage.state.snapshot_log_id().is_none() {
-            self.record_damaged_snapshot().await?;
+        if storage.state.snapshot_log_id().is_none() {
+            self.discard_damaged_snapshots(storage.state.clone())
+                .await?;
         }
         storage.repair(&repairs).await?;
 
@@ -187,7 +188,7 @@ pub(crate) async fn inspect(
 }
 
 /// Returns what remains of a data directory whose log has lost data: its state, and the entries that
-/// follow it without a gap. Writes nothing. Blocks.
+/// follow it without a gap. Changes neither. Blocks.
 pub(crate) fn inspect_remains(
     data_dir: &Path,
     cluster_id: [u8; 16],

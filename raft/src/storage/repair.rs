@@ -169,13 +169,18 @@ impl Directory {
         Ok(())
     }
 
-    /// Records a repair if the snapshot that the start must build replaces a damaged one.
-    pub(super) async fn record_damaged_snapshot(&self) -> Result<(), OpenError> {
-        let snapshots = self.verify_snapshots().await.unwrap_or_default();
-
+    /// Deletes the snapshots that are too damaged to open, if there are any and the state verifies.
+    /// The start builds a new one where the log needs it.
+    pub(super) async fn discard_damaged_snapshots(&self, state: State) -> Result<(), OpenError> {
         self.run_blocking(move |dir| {
-            if !snapshots.damaged.is_empty() {
-                dir.repair_record.add("Raft snapshot");
+            let snapshots = VerifiedSnapshots::read(&dir.path, &dir.cluster_id).unwrap_or_default();
+            if snapshots.damaged.is_empty() || state.verify_blocks().is_err() {
+                return Ok(());
+            }
+
+            dir.repair_record.add("Raft snapshot");
+            for snapshot in &snapshots.damaged {
+                database_dir::remove(snapshot)?;
             }
             Ok(())
         })

@@ -311,21 +311,31 @@ async fn a_recovery_keeps_the_entries_that_can_rebuild_a_damaged_state() {
 }
 
 #[tokio::test]
-async fn a_missing_manifest_is_damage() {
-    for part in ["state", "log"] {
-        let dir = directory(&[1], LAST as usize).await;
+async fn a_lost_manifest_loses_no_entry() {
+    for (part, file, is_deleted) in [
+        ("state", "MANIFEST", true),
+        ("snapshots", "MANIFEST", false),
+        ("log", "MANIFEST", true),
+        ("log", "MANIFEST", false),
+        ("log", "CURRENT", true),
+    ] {
+        let dir = directory(&[1], 6).await;
         for path in contents(&dir.path().join(part)).into_keys() {
-            if path.to_string_lossy().contains("MANIFEST") {
-                fs::remove_file(path).unwrap();
+            match path.to_string_lossy().contains(file) {
+                true if is_deleted => fs::remove_file(path).unwrap(),
+                true => fs::write(path, [1; 1000]).unwrap(),
+                false => {}
             }
         }
 
         if part == "log" {
             let survivor = SurvivingNode::open(dir.path()).await.unwrap();
+            assert_eq!(survivor.log_fault(), Some(LogFault::NoEntryLost), "{file}");
             survivor.make_sole_member(Vec::new()).await.unwrap();
         }
 
         dir.assert_has_all_rows().await;
+        assert!(dir.last_repair().is_some(), "{part}");
     }
 }
 
