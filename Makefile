@@ -11,7 +11,7 @@ PREFIX ?= /usr/local
 SUITE_TARGETS := $(shell awk -F'|' '/^[a-z]/ { print $$2 }' tests/suites.txt)
 .DEFAULT_GOAL := help
 .PHONY: help build release client install dist-build dist dist-image dist-client dist-wheel dist-chart dist-sbom \
-	demo demo-agent test test-system test-all stress test-console-build test-features t test-unit simulate suite benchmark \
+	demo demo-agent test test-system test-all stress test-console-build test-features t test-unit simulate suite release-check benchmark \
 	test-setup conformance compare test-deploy test-proto docs site ui ui-screenshot lint rustdoc deny fmt check \
 	bench-build $(SUITE_TARGETS)
 
@@ -122,6 +122,9 @@ simulate: ## the simulator, on new seeds for SECONDS (600), JOBS at a time; SEED
 # The suites and benchmarks are defined in tests/suites.txt.
 suite: ## a suite that `make test-all` leaves out: `make suite S=upgrade`; without S, lists them
 	@.ci/suite suite '$(S)'
+
+release-check: ## every suite on the binaries that users get, with a table of results (hours); resumes; S="a b" selects, LONG=1 adds the longest
+	@.ci/release-check $(if $(LONG),--long) $(S)
 
 benchmark: ## a benchmark, on a release build: `make benchmark B=compare`, with options in ARGS; without B, lists them
 	@.ci/suite benchmark '$(B)'

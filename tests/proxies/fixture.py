@@ -22,7 +22,7 @@ SDKS = ("go", "python")
 
 @functools.cache
 def _driver_command(sdk: str) -> list[str]:
-    return DRIVERS[sdk](Path(BINARY))
+    return DRIVERS[sdk]()
 
 
 class ProxyTest(unittest.TestCase):

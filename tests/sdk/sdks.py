@@ -1,14 +1,15 @@
 """The SDKs under test. Each entry builds its program if necessary, and returns its command."""
 
+import os
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[2]
+DEBUG_DIR = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug"
 
-# Takes the path of the `tenure` binary.
-Build = Callable[[Path], list[str]]
+Build = Callable[[], list[str]]
 
 
 class Service(NamedTuple):
@@ -20,8 +21,8 @@ class Service(NamedTuple):
 
 
 def go(package: str) -> Build:
-    def build(binary: Path) -> list[str]:
-        program = binary.with_name(package.replace("/", "-"))
+    def build() -> list[str]:
+        program = DEBUG_DIR / package.replace("/", "-")
         subprocess.check_call([ROOT / ".ci/go", "build", "-race", "-o", program, f"./{package}"])
         return [str(program)]
 
@@ -31,7 +32,7 @@ def go(package: str) -> Build:
 def python(tools: str, *arguments: str) -> Build:
     """`tools` is the script in .ci that installs the interpreter's packages."""
 
-    def build(_: Path) -> list[str]:
+    def build() -> list[str]:
         def interpreter(script: str) -> str:
             return subprocess.check_output([ROOT / ".ci" / script, "python"], text=True).strip()
 
@@ -42,9 +43,9 @@ def python(tools: str, *arguments: str) -> Build:
     return build
 
 
-def rust(binary: Path) -> list[str]:
+def rust() -> list[str]:
     """The workspace's build includes the driver. Building it alone would select other features."""
-    program = binary.with_name("sdk_driver")
+    program = DEBUG_DIR / "sdk_driver"
     if not program.exists():
         raise SystemExit(f"{program} is missing; run `.ci/cargo build --workspace --all-targets`")
     return [str(program)]
