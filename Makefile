@@ -124,7 +124,7 @@ suite: ## a suite that `make test-all` leaves out: `make suite S=upgrade`; witho
 	@.ci/suite suite '$(S)'
 
 release-check: ## every suite on the binaries that users get, with a table of results (hours); resumes; S="a b" selects, LONG=1 adds the longest
-	@.ci/release-check $(if $(LONG),--long) $(S)
+	@.ci/release-check $(if $(filter-out 0,$(LONG)),--long) $(S)
 
 benchmark: ## a benchmark, on a release build: `make benchmark B=compare`, with options in ARGS; without B, lists them
 	@.ci/suite benchmark '$(B)'

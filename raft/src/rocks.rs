@@ -10,7 +10,11 @@ use rocksdb::{
 };
 use tenure_platform::is_simulated;
 
-use crate::{damage::check_record_types, files, types::Entry};
+use crate::{
+    damage::{check_record_types, invalidate_record_types},
+    files,
+    types::Entry,
+};
 
 const MIB: usize = 1 << 20;
 /// Default size of the state's cache of blocks, indexes and filters. It is shared by all generations (state
@@ -154,7 +158,7 @@ pub(crate) fn open_damaged(dir: &Path) -> io::Result<DB> {
 /// so `dir` must be a copy.
 pub(crate) fn rebuild_log_manifest(dir: &Path) -> io::Result<()> {
     files::remove_file_if_exists(&dir.join("CURRENT"))?;
-    check_record_types(dir)?;
+    invalidate_record_types(dir)?;
 
     let mut options = log_options().map_err(io::Error::other)?;
     options.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);

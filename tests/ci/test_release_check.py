@@ -23,7 +23,7 @@ suite preloads | test-preloads | | needs a variable or a program | release SOME_
   echo "preloads $tenure" >>runs
 
 suite hours | test-hours | | takes long | none long
-  echo hours >>runs
+  echo hours >>runs; test ! -e target/break-hours
 
 benchmark speed | bench-speed | | is no suite
   false
@@ -83,6 +83,14 @@ class ReleaseCheckTest(unittest.TestCase):
         (self.root / "target/break-first").unlink()
         status, _, runs = self.check()
         self.assertEqual((status, runs), (0, ["dist-build", "first target/dist/tenure "]))
+
+    def test_a_long_suite_that_has_failed_is_required(self):
+        (self.root / "target/break-hours").touch()
+        self.check("--long")
+
+        status, _, runs = self.check()
+
+        self.assertEqual((status, runs), (1, ["hours"]))
 
     def test_a_failed_build_fails_its_suites_without_running_them(self):
         (self.root / "target/break-dist-build").touch()

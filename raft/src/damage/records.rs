@@ -5,25 +5,26 @@
 //! writes, it parses the same header forever.
 
 use std::{
+    fs::{self, File},
     io::{self, Read},
-    path::Path,
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
 };
 
 use crate::{database_dir, files};
 
 /// No record spans two blocks.
 const BLOCK_BYTES: u64 = 32 << 10;
+/// A header has a checksum, a length and a type.
+const HEADER_BYTES: usize = 7;
+/// A type that RocksDB treats like any other damage.
+const UNKNOWN_TYPE: u8 = 127;
 
 /// Fails if a database's manifest or write-ahead files have such a record. Leaves every other fault
 /// for RocksDB to report. Blocks.
 pub(crate) fn check_record_types(dir: &Path) -> io::Result<()> {
-    let manifest = std::fs::read_to_string(dir.join("CURRENT")).unwrap_or_default();
-
-    for name in files::names_in(dir).unwrap_or_default() {
-        let path = dir.join(&name);
-        let is_read = name == manifest.trim_end() || database_dir::is_write_ahead_file(&name);
-
-        if is_read && has_recycled_record(&path).unwrap_or(false) {
+    for path in record_files(dir) {
+        if find_recycled_types(&path).is_ok_and(|offsets| !offsets.is_empty()) {
             return Err(io::Error::other(format!(
                 "Corruption: a record in {} has an invalid type",
                 path.display()
@@ -34,30 +35,75 @@ pub(crate) fn check_record_types(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn has_recycled_record(path: &Path) -> io::Result<bool> {
-    let mut file = std::fs::File::open(path)?;
+/// Changes the types of such records, so that RocksDB skips them. `dir` must be a copy. Blocks.
+pub(crate) fn invalidate_record_types(dir: &Path) -> io::Result<()> {
+    for path in record_files(dir) {
+        for offset in find_recycled_types(&path)? {
+            let file = File::options().write(true).open(&path)?;
+            file.write_all_at(&[UNKNOWN_TYPE], offset)?;
+        }
+    }
+
+    Ok(())
+}
+
+fn record_files(dir: &Path) -> Vec<PathBuf> {
+    let manifest = fs::read_to_string(dir.join("CURRENT")).unwrap_or_default();
+
+    let mut names = files::names_in(dir).unwrap_or_default();
+    names.retain(|name| name == manifest.trim_end() || database_dir::is_write_ahead_file(name));
+    names.iter().map(|name| dir.join(name)).collect()
+}
+
+/// Returns the offsets of the types on which RocksDB would hang.
+fn find_recycled_types(path: &Path) -> io::Result<Vec<u64>> {
+    let mut file = File::open(path)?;
     let mut block = Vec::new();
+    let mut start = 0;
+    let mut offsets = Vec::new();
 
     while file.by_ref().take(BLOCK_BYTES).read_to_end(&mut block)? > 0 {
-        let mut rest = block.as_slice();
-
-        // A header has a checksum, a length and a type.
-        while let [_, _, _, _, low, high, kind, after @ ..] = rest {
-            if matches!(kind, 5..=8 | 11 | 131) {
-                return Ok(true);
-            }
-
-            let length = usize::from(u16::from_le_bytes([*low, *high]));
-            let is_padding = *kind == 0 && length == 0;
-            rest = after
-                .get(length..)
-                .filter(|_| !is_padding)
-                .unwrap_or_default();
-        }
+        offsets.extend(find_in_block(&block).map(|offset| start + offset as u64));
+        start += BLOCK_BYTES;
         block.clear();
     }
 
-    Ok(false)
+    Ok(offsets)
+}
+
+fn find_in_block(block: &[u8]) -> Option<usize> {
+    let mut earlier = Vec::new();
+    let mut rest = block;
+
+    while let [_, _, _, _, low, high, kind, ..] = rest {
+        if matches!(kind, 5..=8 | 11 | 131) {
+            // RocksDB skips the rest of a block after a bad checksum, as in a torn write.
+            let is_reached = earlier.into_iter().all(has_valid_checksum);
+            return is_reached.then_some(block.len() - rest.len() + HEADER_BYTES - 1);
+        }
+
+        let length = usize::from(u16::from_le_bytes([*low, *high]));
+        let record;
+        (record, rest) = rest.split_at_checked(HEADER_BYTES + length)?;
+        earlier.push(record);
+    }
+
+    None
+}
+
+/// Checks a record's masked CRC-32C, which covers its type and its content. This is slow, but runs
+/// only for a damaged block.
+fn has_valid_checksum(record: &[u8]) -> bool {
+    let mut crc = u32::MAX;
+    for byte in record.iter().skip(HEADER_BYTES - 1) {
+        crc ^= u32::from(*byte);
+        for _ in 0..8 {
+            crc = (crc >> 1) ^ (0x82f6_3b78 * (crc & 1));
+        }
+    }
+
+    let masked = (!crc).rotate_right(15).wrapping_add(0xa282_ead8);
+    record.starts_with(&masked.to_le_bytes())
 }
 
 #[cfg(test)]
@@ -87,8 +133,13 @@ mod tests {
 
             let mut damaged = intact.clone();
             damaged[second_record + 6] ^= 4;
-            fs::write(&path, damaged).unwrap();
+            fs::write(&path, &damaged).unwrap();
             assert!(is_damage(&rocks::open_read_only(dir.path()).unwrap_err()));
+
+            // RocksDB does not get that far after a bad checksum.
+            damaged[0] ^= 1;
+            fs::write(&path, damaged).unwrap();
+            super::check_record_types(dir.path()).unwrap();
 
             fs::write(&path, intact).unwrap();
             rocks::open_read_only(dir.path()).unwrap();

@@ -79,13 +79,25 @@ impl Salvage {
         }
 
         // A damaged manifest hides intact files.
-        let Ok(copy) = IndexedCopy::create(data_dir, &db_path) else {
+        if !database_dir::has_database_files(&db_path)? {
             return Ok(direct);
+        }
+        let copy = match IndexedCopy::create(data_dir, &db_path) {
+            Err(error) if is_damage(&error) => return Ok(direct),
+            copy => copy?,
         };
         let copied = Self::read(data_dir, open_database(&copy.0, wal)?, base, Some(copy))?;
 
-        let is_longer = copied.reader().bounds().last > direct.reader().bounds().last;
-        Ok(if is_longer { copied } else { direct })
+        let extent = |salvage: &Self| (salvage.reader().bounds().last, salvage.has_database());
+        Ok(if extent(&copied) > extent(&direct) {
+            copied
+        } else {
+            direct
+        })
+    }
+
+    fn has_database(&self) -> bool {
+        self.inner.with_db(|_| io::Result::Ok(())).is_ok()
     }
 
     fn read(
@@ -149,8 +161,7 @@ impl Salvage {
     /// Returns whether the base and the salvaged entries include everything that was synced.
     pub fn is_complete(&self) -> bool {
         let bounds = self.reader().bounds();
-        let has_database = self.inner.with_db(|_| io::Result::Ok(())).is_ok();
-        let Some(mark) = self.mark.filter(|_| has_database) else {
+        let Some(mark) = self.mark.filter(|_| self.has_database()) else {
             return false;
         };
 

@@ -340,6 +340,22 @@ async fn a_lost_manifest_loses_no_entry() {
 }
 
 #[tokio::test]
+async fn a_recovery_reads_past_a_record_type_that_would_hang_rocksdb() {
+    let dir = directory(&[1], 6).await;
+    for (path, mut bytes) in contents(&dir.path().join("log")) {
+        if path.extension() == Some("log".as_ref()) {
+            // The first record of the second block.
+            bytes[(32 << 10) + 6] ^= 4;
+            fs::write(path, bytes).unwrap();
+        }
+    }
+
+    let survivor = SurvivingNode::open(dir.path()).await.unwrap();
+
+    assert_eq!(survivor.log_fault(), Some(LogFault::NoEntryLost));
+}
+
+#[tokio::test]
 async fn a_rewrite_restores_a_lost_marker() {
     let dir = directory(&[1], 6).await;
     let log = LogStore::open(dir.path()).unwrap();
