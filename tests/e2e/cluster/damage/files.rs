@@ -1,7 +1,7 @@
 //! Finds a node's files, and flips their bits.
 
 use std::fs;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use tenure_tests::Random;
@@ -73,4 +73,24 @@ pub(super) fn flip_any(data: &Path, kind: FileKind, random: &mut Random) -> Test
 
     flip(path, offset, random.below(8))?;
     Ok(format!("byte {offset} of {size} in {}", path.display()))
+}
+
+/// Returns whether one of a process's compaction threads is running or waits for the disk.
+pub(super) fn is_compacting(pid: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+
+    threads
+        .filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok())
+        .any(|stat| stat.contains("(rocksdb:low) ") && !stat.contains("(rocksdb:low) S "))
+}
+
+/// Returns whether a process has a table file open for writing.
+pub(super) fn is_writing_table(pid: u32) -> bool {
+    let mut files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+
+    // The link's mode shows how the file was opened.
+    files.any(|link| {
+        fs::read_link(link.path()).is_ok_and(|path| path.extension() == Some("sst".as_ref()))
+            && link.metadata().is_ok_and(|link| link.permissions().mode() & 0o200 != 0)
+    })
 }

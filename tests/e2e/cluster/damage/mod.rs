@@ -11,7 +11,7 @@ use tenure_tests::server_cluster::{
     ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, wait_until,
 };
 
-use self::files::{FileKind, flip, flip_any};
+use self::files::{FileKind, flip, flip_any, is_compacting, is_writing_table};
 use super::state_check::{ensure_withdrawn, expect_verdict, restart_suspect, verify};
 use crate::http_client::Http;
 use crate::operations::backup::{restore, save};
@@ -21,23 +21,23 @@ use crate::{ALL_NODES, TestResult, other_nodes_of, run, start};
 
 const SECRETS: usize = 80;
 const SECRET_BYTES: usize = 32 << 10;
-/// RocksDB compacts the state once it has this many tables.
-const COMPACTION_TABLES: usize = 4;
 
 /// Damages a secret in every large table of the state and the snapshot.
 async fn damage_secrets(cluster: &mut ServerCluster, index: usize) -> TestResult {
     let node = cluster.node_mut(index)?;
 
     // A running compaction may have read its tables already, and would replace them with an intact one.
-    wait_until("no compaction is due", WAIT_TIMEOUT, async || {
-        node.process()?.pause();
-        let tables = FileKind::State.files(&node.data);
-        if tables.len() < COMPACTION_TABLES {
+    wait_until("no compaction runs", WAIT_TIMEOUT, async || {
+        let process = node.process()?;
+        ensure!(!is_compacting(process.pid()), "a compaction thread is busy");
+
+        process.pause();
+        if !is_writing_table(process.pid()) {
             return Ok(());
         }
 
-        node.process()?.resume();
-        Err(format!("the state has {tables:?}"))
+        process.resume();
+        Err("a table is being written".into())
     })
     .await?;
 
