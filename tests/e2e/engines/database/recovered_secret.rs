@@ -4,7 +4,7 @@ use super::*;
 use crate::run;
 use crate::support::guides;
 
-/// Stands in for the guide's second terminal.
+/// Replaces the second terminal that the guide uses.
 const REPLACEMENTS: [(&str, &str); 3] = [
     (
         "tenure operator raft snapshot open backup.snap",
