@@ -105,6 +105,21 @@ async fn apply_and_snapshots_continue_after_a_compaction_finds_damage() {
 }
 
 #[tokio::test]
+async fn a_verification_finds_damage_that_the_cache_hides() {
+    let dir = TempDir::new().unwrap();
+    let (state, _) = filled(dir.path()).await;
+    let view = state.view().unwrap();
+    view.get(MIDDLE_KEY).unwrap();
+
+    flip_middle_row(dir.path());
+    view.get(MIDDLE_KEY).unwrap();
+    assert!(!state.is_damaged());
+
+    view.generation().verify_blocks().unwrap_err();
+    assert!(state.is_damaged());
+}
+
+#[tokio::test]
 async fn only_a_full_verification_clears_damage() {
     let dir = TempDir::new().unwrap();
     let (state, _) = filled(dir.path()).await;

@@ -22,7 +22,10 @@ use crate::{ALL_NODES, TestResult, other_nodes_of, run, start};
 const SECRETS: usize = 80;
 const SECRET_BYTES: usize = 32 << 10;
 
-/// Damages a secret in every large table of the state and the snapshot.
+/// Damages two secrets in every large table of the state and the snapshot.
+///
+/// A compaction reads through the block cache, and so repairs a table whose damaged blocks are all
+/// cached. The caller must not have read the secrets, and a lookup can cache a block by chance.
 async fn damage_secrets(cluster: &mut ServerCluster, index: usize) -> TestResult {
     let node = cluster.node_mut(index)?;
 
@@ -45,7 +48,8 @@ async fn damage_secrets(cluster: &mut ServerCluster, index: usize) -> TestResult
     for (kind, bit) in [(FileKind::State, 0), (FileKind::Snapshot, 1)] {
         for (size, path) in kind.files(&node.data) {
             if size > 8 * SECRET_BYTES as u64 {
-                flip(&path, size / 2, bit)?;
+                flip(&path, size / 3, bit)?;
+                flip(&path, size / 3 * 2, bit)?;
             }
         }
     }
@@ -227,8 +231,6 @@ fn a_damaged_standby_withdraws_across_restarts_and_keeps_voting() {
         let active = cluster.wait_active().await?;
         let [damaged, other] = other_nodes_of(active);
 
-        // The check must not be misled by the cache.
-        ensure!(count_unreadable(&cluster, damaged).await? == 0, "a secret is unreadable");
         damage_secrets(&mut cluster, damaged).await?;
         expect_verdict(&cluster, active, 2, " damaged ").await?;
 
