@@ -140,9 +140,7 @@ pub type TxnPlanner<'a> = &'a (dyn Fn(Context<'_>, &mut dyn Random) -> Result<Tx
 /// # Errors
 /// The state cannot be read or written in time.
 pub async fn commit(state: &State, planner: TxnPlanner<'_>) -> Result<bool, Error> {
-    let ttl = state.ttl.load_full();
-    let committed = state.commit(Instant::now() + COMMIT_TIMEOUT, |pinned, view, keys| {
-        let context = pinned.context(view, keys, &ttl, &(), None);
+    let committed = state.commit(Instant::now() + COMMIT_TIMEOUT, |context| {
         let mut txn = planner(context, &mut SystemRandom)?;
         quota::update_lease_counts(context, &mut txn, &mut SystemRandom)?;
         Ok(Some(txn).filter(|txn| !txn.is_empty()))

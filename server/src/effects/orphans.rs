@@ -232,20 +232,20 @@ impl SearchTask {
             return false;
         }
 
-        let committed = self
-            .state
-            .commit(Instant::now() + STEP_TIMEOUT, |_, view, _| {
-                check_not_restored_again(view, search)?;
+        let committed =
+            self.state
+                .commit(Instant::now() + STEP_TIMEOUT, |Context { view, .. }| {
+                    check_not_restored_again(view, search)?;
 
-                let stored = view.get::<OrphanSearches>(&())?;
-                if stored.is_some_and(|row| row.value == *search) {
-                    return Ok(None);
-                }
+                    let stored = view.get::<OrphanSearches>(&())?;
+                    if stored.is_some_and(|row| row.value == *search) {
+                        return Ok(None);
+                    }
 
-                let mut txn = Txn::default();
-                txn.insert_plain::<OrphanSearches>(&(), search)?;
-                Ok(Some(txn))
-            });
+                    let mut txn = Txn::default();
+                    txn.insert_plain::<OrphanSearches>(&(), search)?;
+                    Ok(Some(txn))
+                });
         let committed = committed.await.inspect_err(log_retry);
 
         if matches!(committed, Ok(true)) && search.pending.is_empty() {
@@ -313,10 +313,7 @@ impl SearchTask {
             .state
             .pin_confirmed(Instant::now() + STEP_TIMEOUT)
             .await?;
-        let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
-        let view = View::root(&pinned.state, &keys.barrier);
-        let ttl = self.state.ttl.load_full();
-        read(pinned.context(&view, &keys, &ttl, &(), None))
+        self.state.read(&pinned, read)
     }
 }
 

@@ -33,8 +33,8 @@ pub fn start(state: State, deactivated: CancellationToken) {
 
 async fn record_version(state: &State) -> Result<(), Error> {
     let deadline = Instant::now() + ATTEMPT_TIMEOUT;
-    let added = state.commit(deadline, |pinned, view, _| {
-        plan(view, env!("CARGO_PKG_VERSION"), pinned.now)
+    let added = state.commit(deadline, |root| {
+        plan(root.view, env!("CARGO_PKG_VERSION"), root.now)
     });
     added.await?;
     Ok(())

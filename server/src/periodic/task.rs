@@ -88,15 +88,13 @@ impl MountTask<'_> {
     ) -> Result<Planning<String>, Error> {
         let _slot = self.slots.acquire(Work::Commit).await?;
         let deadline = Instant::now() + STEP_TIMEOUT;
-        let bounds = self.state.ttl.load_full();
         let page = Page {
             after,
             limit: PERIODIC_PAGE_ROWS,
         };
 
         let mut progress = Planning::Finished(String::new());
-        Box::pin(self.state.commit(deadline, |pinned, view, keys| {
-            let context = pinned.context(view, keys, &bounds, &(), None);
+        Box::pin(self.state.commit(deadline, |context| {
             let random = &mut SystemRandom;
             match results.plan(|calls| run_periodic(context, self.mount, page, random, calls)) {
                 Planning::Finished(planned) => {

@@ -6,11 +6,7 @@ use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use tenure_backends::{LoginUser, external_call::ExternalCall};
 use tenure_core::{
-    audit::CreatedRecords,
-    policy::Operation,
-    quota,
-    state::{Txn, View},
-    token::RequiredAccess,
+    audit::CreatedRecords, policy::Operation, quota, state::Txn, token::RequiredAccess,
     types::Namespace,
 };
 use tenure_edge::listen::Applied;
@@ -121,14 +117,10 @@ impl Pipeline {
         if !self.audit.is_enabled() {
             return;
         }
-        let Some((pinned, keys)) = self.state.try_pin_local() else {
-            return;
-        };
-        let view = View::root(&pinned.state, &keys.barrier);
-        let ttl = self.state.ttl.load();
-        context
-            .audit
-            .capture_headers(pinned.context(&view, &keys, &ttl, &(), None));
+        self.state.try_read_local(|root| {
+            context.audit.capture_headers(root);
+            Some(())
+        });
     }
 
     /// Writes the response record for a call that this node served, and returns the result.
@@ -386,16 +378,15 @@ async fn revoke_created(
     created: &CreatedRecords,
 ) -> Result<(), Error> {
     let deadline = Instant::now() + Duration::from_millis(AUDIT_UNDO_MS_MAX);
-    let ttl = state.ttl.load_full();
-    let committed = state.commit(deadline, |pinned, view, keys| {
-        let view = &view.in_namespace(namespace);
-        let context = pinned.context(view, keys, &ttl, &(), None);
-        let mut txn = created.roll_back(context, &mut SystemRandom)?;
-        if txn.is_empty() {
-            return Ok(None);
-        }
-        quota::update_lease_counts(context, &mut txn, &mut SystemRandom)?;
-        Ok(Some(txn))
+    let committed = state.commit(deadline, |root| {
+        root.in_namespace(namespace, |context| {
+            let mut txn = created.roll_back(context, &mut SystemRandom)?;
+            if txn.is_empty() {
+                return Ok(None);
+            }
+            quota::update_lease_counts(context, &mut txn, &mut SystemRandom)?;
+            Ok(Some(txn))
+        })
     });
     committed.await.map(drop)
 }

@@ -16,7 +16,6 @@ use tenure_core::{
     lease::credential::{
         self, ChangeOutcome, CreationDetails, PendingRevocations, RevocationTarget,
     },
-    state::View,
     types::{MountId, Namespace, UnixMillis, limits::CLEANUP_ROWS_MAX},
 };
 use tenure_edge::listen::Applied;
@@ -401,10 +400,10 @@ async fn pending_revocations(
     deadline: Instant,
 ) -> Result<(UnixMillis, Option<PendingRevocations>), Error> {
     let pinned = state.pin_local(deadline).await?;
-    let keys = state.keys.get().ok_or_else(Error::sealed)?;
-    let view = View::new(&pinned.state, &keys.barrier, namespace.clone());
-    let ttl = state.ttl.load_full();
-    let context = pinned.context(&view, &keys, &ttl, &(), None);
-    let pending = credential::pending(context, revocation)?;
-    Ok((pinned.now, pending))
+    state.read(&pinned, |root| {
+        let pending = root.in_namespace(namespace, |context| {
+            credential::pending(context, revocation)
+        })?;
+        Ok((root.now, pending))
+    })
 }

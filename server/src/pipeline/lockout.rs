@@ -48,9 +48,7 @@ async fn lock_user(
     attempt: &LoginAttempt,
 ) -> Result<(), Error> {
     let deadline = Instant::now() + LOCK_TIMEOUT;
-    let ttl = state.ttl.load_full();
-    let locked = state.commit(deadline, |pinned, view, keys| {
-        let context = pinned.context(view, keys, &ttl, &(), None);
+    let locked = state.commit(deadline, |context| {
         let txn = lock(context, attempt, failed_logins, &mut SystemRandom)?;
         Ok(Some(txn).filter(|txn| !txn.is_empty()))
     });

@@ -5,7 +5,6 @@ use tenure_core::{
     namespace,
     policy::NameInPath,
     quota::{RateRule, RateRules},
-    state::View,
     token,
     types::Namespace,
 };
@@ -122,16 +121,14 @@ impl Pipeline {
         path: &str,
         read: impl FnOnce(token::Context<'_>) -> Option<T>,
     ) -> Option<T> {
-        let (pinned, keys) = self.state.try_pin_local()?;
-        let view = View::root(&pinned.state, &keys.barrier);
-        let ttl = self.state.ttl.load();
-        let root = pinned.context(&view, &keys, &ttl, &(), None);
-        if path.is_empty() {
-            return read(root);
-        }
+        self.state.try_read_local(|root| {
+            if path.is_empty() {
+                return read(root);
+            }
 
-        let record = namespace::resolve(root, path).ok()??;
-        root.in_namespace(&record.namespace, read)
+            let record = namespace::resolve(root, path).ok()??;
+            root.in_namespace(&record.namespace, read)
+        })
     }
 }
 

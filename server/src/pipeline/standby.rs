@@ -2,7 +2,6 @@
 //! `forward.rs` is the transport.
 
 use bytes::Bytes;
-use tenure_core::state::View;
 use tenure_proto::{Rpc, v1};
 use tonic::Status;
 
@@ -42,15 +41,13 @@ impl Pipeline {
         context: &Context,
     ) -> Result<bool, Error> {
         let pinned = self.state.pin_local(context.deadline).await?;
-        let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
-        let view = View::root(&pinned.state, &keys.barrier);
-        let ttl = self.state.ttl.load();
-        let root = pinned.context(&view, &keys, &ttl, &(), None);
 
-        let found = context.requested_namespace.locate(root, "");
-        Ok(found.is_some_and(|(namespace, _)| {
-            root.in_namespace(&namespace, |context| call.runs_on_standby(context))
-        }))
+        self.state.read(&pinned, |root| {
+            let found = context.requested_namespace.locate(root, "");
+            Ok(found.is_some_and(|(namespace, _)| {
+                root.in_namespace(&namespace, |context| call.runs_on_standby(context))
+            }))
+        })
     }
 
     /// Returns whether a standby must forward the call instead of auditing and acting on this

@@ -206,16 +206,15 @@ impl Pipeline {
             return Ok(CallResponse::encoded(response));
         };
 
-        let ttl = self.state.ttl.load();
         let namespace = context.planned_namespace()?;
         let mut wrapped = None;
-        let committed = self.state.commit(context.deadline, |pinned, view, keys| {
-            let view = &view.in_namespace(&namespace);
-            let token_context = pinned.context(view, keys, &ttl, &(), None);
-            let mut planned = wrapping.create_wrapping_token(token_context, &rendered)?;
-            quota::update_lease_counts(token_context, &mut planned.txn, &mut SystemRandom)?;
-            wrapped = Some(planned.response);
-            Ok(Some(planned.txn))
+        let committed = self.state.commit(context.deadline, |root| {
+            root.in_namespace(&namespace, |token_context| {
+                let mut planned = wrapping.create_wrapping_token(token_context, &rendered)?;
+                quota::update_lease_counts(token_context, &mut planned.txn, &mut SystemRandom)?;
+                wrapped = Some(planned.response);
+                Ok(Some(planned.txn))
+            })
         });
 
         // The effect has already happened.

@@ -65,8 +65,8 @@ impl Drop for ClearProblemOnDrop<'_> {
 
 /// Rotates the key if it is due, and returns whether it did.
 async fn rotate_if_due(state: &State) -> Result<bool, Error> {
-    let rotated = state.commit(Instant::now() + CHECK_TIMEOUT, |pinned, view, _| {
-        Ok(rotate_when_due(view, pinned.now, &mut SystemRandom)?)
+    let rotated = state.commit(Instant::now() + CHECK_TIMEOUT, |root| {
+        Ok(rotate_when_due(root.view, root.now, &mut SystemRandom)?)
     });
     rotated.await
 }

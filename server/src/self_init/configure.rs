@@ -183,13 +183,12 @@ impl Marker<'_> {
     ) -> Result<Option<T>, Error> {
         let state = self.0;
         let mut result = None;
-        let committed = state.commit(Instant::now() + COMMIT_TIMEOUT, |pinned, view, keys| {
+        let committed = state.commit(Instant::now() + COMMIT_TIMEOUT, |context| {
             result = None;
-            let Some(row) = view.get::<SelfInits>(&())? else {
+            let Some(row) = context.view.get::<SelfInits>(&())? else {
                 return Ok(None);
             };
-            let ttl = state.ttl.load();
-            let (txn, value) = plan(pinned.context(view, keys, &ttl, &(), None), row.value)?;
+            let (txn, value) = plan(context, row.value)?;
             result = Some(value);
             Ok((!txn.is_empty()).then_some(txn))
         });

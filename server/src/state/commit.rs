@@ -1,10 +1,13 @@
 //! Commits that the node makes outside the request pipeline, such as from background tasks.
 
-use tenure_core::state::{Txn, View};
+use tenure_core::{
+    state::{Txn, View},
+    token::Context,
+};
 use tenure_raft::batch::SubmitError;
 use tokio::time::Instant;
 
-use super::{ConflictRetries, Pinned, Prepared, State, Submitter, Unsealed};
+use super::{ConflictRetries, Prepared, State, Submitter};
 use crate::error::Error;
 
 impl State {
@@ -18,7 +21,7 @@ impl State {
     pub(crate) async fn commit(
         &self,
         deadline: Instant,
-        mut plan: impl FnMut(&Pinned, &View<'_>, &Unsealed) -> Result<Option<Txn>, Error>,
+        mut plan: impl FnMut(Context<'_>) -> Result<Option<Txn>, Error>,
     ) -> Result<bool, Error> {
         let mut submitter = Submitter::new(self, None, deadline);
         let mut needs_quorum_read = false;
@@ -35,7 +38,7 @@ impl State {
                 };
                 let keys = self.keys.get().ok_or_else(Error::sealed)?;
                 let view = View::root(&pinned.state, &keys.barrier);
-                let outcome = plan(&pinned, &view, &keys);
+                let outcome = plan(pinned.context(&view, &keys, &self.ttl.load(), &(), None));
 
                 let reads = view.into_reads();
                 let basis = pinned.state.0.basis();

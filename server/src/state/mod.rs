@@ -248,6 +248,31 @@ impl State {
         })
     }
 
+    /// Runs `read` on a pinned state, in the root namespace. The keys are fetched after pinning, because
+    /// earlier ones might not decrypt that state.
+    ///
+    /// # Errors
+    /// The node is sealed, or `read` fails.
+    pub fn read<T>(
+        &self,
+        pinned: &Pinned,
+        read: impl FnOnce(token::Context<'_>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let keys = self.keys.get().ok_or_else(Error::sealed)?;
+        let view = View::root(&pinned.state, &keys.barrier);
+        read(pinned.context(&view, &keys, &self.ttl.load(), &(), None))
+    }
+
+    /// Acts as [`State::read`] on this node's state, without waiting. Returns `None` if the node is
+    /// sealed or its state is being replaced.
+    pub fn try_read_local<T>(
+        &self,
+        read: impl FnOnce(token::Context<'_>) -> Option<T>,
+    ) -> Option<T> {
+        let pinned = self.pin_view(self.node.view().ok()?, 0).ok()?;
+        self.read(&pinned, |root| Ok(read(root))).ok()?
+    }
+
     /// Pins this node's state and then gets the keys for it, without waiting. Returns `None` if the
     /// node is sealed or its state is being replaced.
     pub fn try_pin_local(&self) -> Option<(Pinned, Arc<Unsealed>)> {

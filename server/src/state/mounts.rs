@@ -43,12 +43,7 @@ impl State {
 
     async fn mount_page(&self, backend: &str, after: Option<MountId>) -> Result<MountPage, Error> {
         let pinned = self.pin_local(Instant::now() + PAGE_TIMEOUT).await?;
-        let keys = self.keys.get().ok_or_else(Error::sealed)?;
-        let view = View::root(&pinned.state, &keys.barrier);
-        let ttl = self.ttl.load_full();
-
-        let context = pinned.context(&view, &keys, &ttl, &(), None);
-        Ok(mount::all_mounts(context, backend, after)?)
+        self.read(&pinned, |root| Ok(mount::all_mounts(root, backend, after)?))
     }
 
     /// Returns the ID of a mount's namespace for a log record, or `None` in the root namespace.

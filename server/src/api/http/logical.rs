@@ -7,7 +7,7 @@ use serde_json::json;
 use tenure_backends::unsupported::Unsupported;
 use tenure_core::{
     mount::mount_for_path,
-    state::View,
+    token::Context,
     types::{Path, limits::PAGE_ROWS_MAX},
 };
 use tenure_proto::v1;
@@ -33,13 +33,8 @@ fn path(input: &Input) -> String {
 /// Returns the type of the mount that serves a path, or an empty string if this node does not have
 /// the mount yet. Call it only for a request that has succeeded.
 pub fn mount_type(state: &State, requested: &RequestedNamespace, path: &str) -> String {
-    let find = || {
+    let find = |root: Context<'_>| {
         let path = Path::parse_logical(path.trim_end_matches('/')).ok()?;
-        let (pinned, keys) = state.try_pin_local()?;
-        let view = View::root(&pinned.state, &keys.barrier);
-        let ttl = state.ttl.load();
-        let root = pinned.context(&view, &keys, &ttl, &(), None);
-
         let (namespace, _) = requested.locate(root, "")?;
         let mount = root
             .in_namespace(&namespace, |context| mount_for_path(context, &path))
@@ -50,7 +45,7 @@ pub fn mount_type(state: &State, requested: &RequestedNamespace, path: &str) -> 
     if path.starts_with("sys/") {
         "system".to_owned()
     } else {
-        find().unwrap_or_default()
+        state.try_read_local(find).unwrap_or_default()
     }
 }
 

@@ -12,6 +12,7 @@ use tenure_core::{
     lease::credential::{self, RevocationResult},
     mount,
     state::{ConnectionKey, Credentials as Records, QueuedCredential, RevocationStage, View},
+    token::Context,
     types::{MountId, UnixMillis},
 };
 use tokio::{
@@ -123,19 +124,17 @@ impl RevocationWorker {
                 .state
                 .pin_local(Instant::now() + COMMIT_TIMEOUT)
                 .await?;
-            let keys = deps.state.keys.get().ok_or_else(Error::sealed)?;
-            let view = View::root(&pinned.state, &keys.barrier);
 
-            let ttl = deps.state.ttl.load_full();
-            let drained = mount::drained_mounts(pinned.context(&view, &keys, &ttl, &(), None))?;
-
-            let (due, next_due_in) = due_connections(
-                &view,
-                pinned.now,
-                &self.busy_connections,
-                &deps.credentials.outages(),
-            )?;
-            (due, next_due_in, drained)
+            deps.state.read(&pinned, |root| {
+                let drained = mount::drained_mounts(root)?;
+                let (due, next_due_in) = due_connections(
+                    root.view,
+                    root.now,
+                    &self.busy_connections,
+                    &deps.credentials.outages(),
+                )?;
+                Ok((due, next_due_in, drained))
+            })?
         };
 
         for connection in due {
@@ -351,45 +350,48 @@ impl RevocationDeps {
             .state
             .pin_local(Instant::now() + COMMIT_TIMEOUT)
             .await?;
-        let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
-        let view = View::root(&pinned.state, &keys.barrier);
-        let ttl = self.state.ttl.load_full();
-        let context = pinned.context(&view, &keys, &ttl, &(), None);
+        self.state
+            .read(&pinned, |root| next_batch(root, connection, scan_cursor))
+    }
+}
 
-        let range = (scan_cursor.as_ref(), CREDENTIAL_REVOCATION_BATCH);
-        let (rows, _) = credential::next_due(&view, connection, pinned.now, range)?;
-        *scan_cursor = rows.last().cloned();
-        if rows.is_empty() {
-            return Ok(None);
-        }
+fn next_batch(
+    context: Context<'_>,
+    connection: &ConnectionKey,
+    scan_cursor: &mut Option<QueuedCredential>,
+) -> Result<Option<RevocationBatch>, Error> {
+    let Context { view, now, .. } = context;
+    let range = (scan_cursor.as_ref(), CREDENTIAL_REVOCATION_BATCH);
+    let (rows, _) = credential::next_due(view, connection, now, range)?;
+    *scan_cursor = rows.last().cloned();
+    if rows.is_empty() {
+        return Ok(None);
+    }
 
-        let mut batch = RevocationBatch {
-            pause_after: should_pause_after(&rows, pinned.now),
-            ..RevocationBatch::default()
+    let mut batch = RevocationBatch {
+        pause_after: should_pause_after(&rows, now),
+        ..RevocationBatch::default()
+    };
+    for queued in rows {
+        let Some(row) = view.peek_row::<Records>(&queued.lease)? else {
+            batch.results.push((queued, RevocationResult::Revoked(now)));
+            continue;
         };
-        for queued in rows {
-            let Some(row) = view.peek_row::<Records>(&queued.lease)? else {
-                batch
-                    .results
-                    .push((queued, RevocationResult::Revoked(pinned.now)));
-                continue;
-            };
 
-            match credential_revocation(context, &row.value) {
-                Ok(CredentialRevocation::Local(hook)) => batch.local.push((queued, hook)),
-                Ok(target) => {
-                    batch.to_revoke.push(target);
-                    batch.queued.push(queued);
-                }
-                Err(error) => {
-                    let problem = RevocationResult::Failed(error.to_string());
-                    batch.results.push((queued, problem));
-                }
+        match credential_revocation(context, &row.value) {
+            Ok(CredentialRevocation::Local(hook)) => batch.local.push((queued, hook)),
+            Ok(target) => {
+                batch.to_revoke.push(target);
+                batch.queued.push(queued);
+            }
+            Err(error) => {
+                let problem = RevocationResult::Failed(error.to_string());
+                batch.results.push((queued, problem));
             }
         }
-
-        Ok(Some(batch))
     }
+
+    Ok(Some(batch))
 }
 
 /// Returns whether to pause after this batch: it is full, none of it is overdue, and none of it is

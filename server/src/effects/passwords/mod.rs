@@ -20,7 +20,7 @@ use tenure_backends::{
     record_rotation_error, rotating_backends,
 };
 use tenure_core::{
-    state::{ConnectionKey, ExpirationHolds, Txn, View},
+    state::{ConnectionKey, ExpirationHolds, Txn},
     types::MountId,
 };
 use tokio::{
@@ -222,10 +222,7 @@ impl RotationDeps {
         read: impl FnOnce(tenure_core::token::Context<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let pinned = self.state.pin_local(Instant::now() + STEP_TIMEOUT).await?;
-        let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
-        let view = View::root(&pinned.state, &keys.barrier);
-        let ttl = self.state.ttl.load_full();
-        read(pinned.context(&view, &keys, &ttl, &(), None))
+        self.state.read(&pinned, read)
     }
 
     /// Rotates a connection's due passwords in sequence. No rotation starts unless a login to the

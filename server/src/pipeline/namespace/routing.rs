@@ -7,9 +7,7 @@
 use http::Extensions;
 use tenure_backends::{Target, Verb};
 use tenure_core::{
-    namespace,
-    state::View,
-    token,
+    namespace, token,
     types::{Namespace, TokenId, split_first_segment},
 };
 use tenure_edge::listen::Deadline;
@@ -65,23 +63,20 @@ impl Pipeline {
         }
 
         let header = RequestedNamespace::from_headers(request.metadata().as_ref()).ok()?;
-        let (pinned, keys) = self.state.try_pin_local()?;
-        let view = View::root(&pinned.state, &keys.barrier);
-        let ttl = self.state.ttl.load();
-        let root = pinned.context(&view, &keys, &ttl, &(), None);
+        self.state.try_read_local(|root| {
+            let (mut namespace, local) = header.locate(root, path)?;
+            if local.len() == path.len() {
+                return None;
+            }
 
-        let (mut namespace, local) = header.locate(root, path)?;
-        if local.len() == path.len() {
-            return None;
-        }
+            if has_own_route(local) && !is_visible_to_sender(root, request, &namespace, local) {
+                namespace = namespace.parent()?;
+            }
 
-        if has_own_route(local) && !is_visible_to_sender(root, request, &namespace, local) {
-            namespace = namespace.parent()?;
-        }
-
-        let prefix = namespace.path().strip_prefix(header.path())?;
-        path.split_at_checked(prefix.len())
-            .filter(|_| !prefix.is_empty())
+            let prefix = namespace.path().strip_prefix(header.path())?;
+            path.split_at_checked(prefix.len())
+                .filter(|_| !prefix.is_empty())
+        })
     }
 
     /// Returns whether this node may lack acknowledged changes to namespaces. An adapter then keeps a

@@ -160,8 +160,8 @@ impl Attempts {
         is_caller_waiting: &(dyn Fn() -> bool + Sync),
     ) -> Result<bool, Error> {
         let deadline = Instant::now() + Duration::from_millis(REKEY_COMMIT_MS_MAX);
-        let committed = self.state.commit(deadline, |pinned, view, _| {
-            let txn = rekey(view, &quorum, candidate, pinned.now, &mut SystemRandom)?;
+        let committed = self.state.commit(deadline, |root| {
+            let txn = rekey(root.view, &quorum, candidate, root.now, &mut SystemRandom)?;
             if !is_caller_waiting() {
                 let message = "the caller disconnected before receiving the new key shares; the old \
                      ones remain valid";

@@ -284,11 +284,9 @@ impl Attempts {
         protection: &TokenProtection,
     ) -> Result<Secret<String>, Error> {
         let deadline = Instant::now() + Duration::from_millis(REKEY_COMMIT_MS_MAX);
-        let ttl = self.state.ttl.load_full();
         let mut generated = None;
-        let committed = self.state.commit(deadline, |pinned, view, keys| {
-            ShareQuorum::verify(view, shares)?;
-            let context = pinned.context(view, keys, &ttl, &(), None);
+        let committed = self.state.commit(deadline, |context| {
+            ShareQuorum::verify(context.view, shares)?;
             let mut plan =
                 token::create_root(context, Some(protection.issue_token()), &mut SystemRandom)?;
             quota::update_lease_counts(context, &mut plan.txn, &mut SystemRandom)?;

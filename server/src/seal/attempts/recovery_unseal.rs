@@ -99,9 +99,13 @@ impl Attempts {
         };
 
         if let Some(shares) = complete {
-            let committed = self.state.commit(requester.deadline, |_, view, _| {
-                let quorum = ShareQuorum::verify(view, &shares)?;
-                Ok(Some(recovery::enable(view, &quorum, &mut SystemRandom)?))
+            let committed = self.state.commit(requester.deadline, |root| {
+                let quorum = ShareQuorum::verify(root.view, &shares)?;
+                Ok(Some(recovery::enable(
+                    root.view,
+                    &quorum,
+                    &mut SystemRandom,
+                )?))
             });
             committed.await?;
             persist_key_changes(&self.state.node).await;
@@ -135,13 +139,14 @@ impl Attempts {
         let stored = encrypt_and_verify(provider, &root).await?;
         self.state.keys.expect_root_key(&root);
 
-        let disabled = self.state.commit(requester.deadline, |pinned, view, _| {
+        let disabled = self.state.commit(requester.deadline, |context| {
             // A migration may have replaced the provider that encrypted the new root key.
-            let config = view.get::<SealConfigs>(&())?.map(|row| row.value);
+            let config = context.view.get::<SealConfigs>(&())?.map(|row| row.value);
             if config != Some(keys.seal_info.config) {
                 return Err(SealError::Stale.into());
             }
-            let txn = recovery::disable(view, &root, &stored, pinned.now, &mut SystemRandom)?;
+            let txn =
+                recovery::disable(context.view, &root, &stored, context.now, &mut SystemRandom)?;
             Ok(Some(txn))
         });
         disabled.await?;

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use tenure_backends::json::read_parameters;
 use tenure_core::{
     mount::mount_for_path,
-    state::View,
+    token::Context,
     types::{
         Path, TtlRequest,
         limits::{JSON_DEPTH_MAX, JSON_VALUES_MAX},
@@ -83,17 +83,16 @@ async fn stored_version(
 ) -> Option<u32> {
     state.check_unsealed().ok()?;
     let pinned = state.pin(confirm, deadline).await.ok()?;
-    let keys = state.keys.get()?;
-    let view = View::root(&pinned.state, &keys.barrier);
-    let ttl = state.ttl.load();
-    let context = pinned.context(&view, &keys, &ttl, &(), None);
 
-    let (namespace, local) = requested.locate(context, mount.as_str())?;
-    let local = Path::parse_logical(local).ok()?;
-    let mount = context
-        .in_namespace(&namespace, |context| mount_for_path(context, &local))
-        .ok()??;
-    (mount.backend == "kv").then(|| mount.version())
+    let find = |root: Context<'_>| {
+        let (namespace, local) = requested.locate(root, mount.as_str())?;
+        let local = Path::parse_logical(local).ok()?;
+        let mount = root
+            .in_namespace(&namespace, |context| mount_for_path(context, &local))
+            .ok()??;
+        (mount.backend == "kv").then(|| mount.version())
+    };
+    state.read(&pinned, |root| Ok(find(root))).ok()?
 }
 
 /// A secret or a directory in a kv mount.
