@@ -2,6 +2,7 @@
 
 use std::{io, sync::Arc};
 
+use rocksdb::properties;
 use tenure_platform::blocking::spawn_blocking;
 use tokio::sync::watch;
 
@@ -11,6 +12,10 @@ use crate::{
     rocks,
     state::AppliedInfo,
 };
+
+/// Replaying this many rows takes a few milliseconds. Fewer are not worth a flush, because every eighth
+/// one makes RocksDB rewrite the whole log.
+const REPLAYED_ROWS_MAX: u64 = 4_096;
 
 impl LogStore {
     /// Lets replication wait for the repair of an unreadable entry that the state has applied. Any
@@ -32,6 +37,21 @@ impl LogStore {
                 return inner.verify_files();
             }
             Ok(None)
+        })
+        .await
+    }
+
+    /// Moves a long write-ahead file into a table. Each search for damage replays that file, and a quiet
+    /// node would add to it for months.
+    pub(crate) async fn shorten_replay(&self) -> io::Result<()> {
+        self.on_blocking_thread(|inner| {
+            inner.with_db(|db| {
+                let rows = db.property_int_value(properties::NUM_ENTRIES_ACTIVE_MEM_TABLE)?;
+                if rows > Some(REPLAYED_ROWS_MAX) {
+                    rocks::flush_log_unless_behind(db)?;
+                }
+                Ok::<_, rocksdb::Error>(())
+            })
         })
         .await
     }

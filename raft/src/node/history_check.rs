@@ -99,7 +99,9 @@ async fn check_log(core: &Core) -> io::Result<()> {
     };
     timeout(REPAIR_TIMEOUT, repaired)
         .await
-        .map_err(|_| io::Error::other("it is damaged, and has not been repaired yet"))
+        .map_err(|_| io::Error::other("it is damaged, and has not been repaired yet"))?;
+
+    core.log.shorten_replay().await
 }
 
 /// Ends the alert for `repair`, which preceded `round`, if that was a manual check and has passed.
