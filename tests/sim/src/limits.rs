@@ -8,6 +8,12 @@ use crate::{liveness::Condition, random::Random, world::world};
 /// The name of a constant, and the range of its small values.
 type Limit = (&'static str, RangeInclusive<u64>);
 
+const CLEANUP_STEPS: &[Limit] = &[
+    ("CLEANUP_ROWS_MAX", 1..=3),
+    ("CLEANUP_LARGE_STEP_ROWS_MAX", 3..=8),
+    ("BULK_AFTER_STEPS", 1..=2),
+];
+
 /// The limits of a group shrink together, because one has no effect without the others.
 const GROUPS: &[&[Limit]] = &[
     &[("ENTRY_TRANSACTIONS_MAX", 2..=4)],
@@ -26,11 +32,7 @@ const GROUPS: &[&[Limit]] = &[
         ("FORWARD_PART_BYTES", 50..=200),
         ("FORWARD_BATCH_BYTES", 1..=400),
     ],
-    &[
-        ("CLEANUP_ROWS_MAX", 1..=3),
-        ("CLEANUP_LARGE_STEP_ROWS_MAX", 3..=8),
-        ("BULK_AFTER_STEPS", 1..=2),
-    ],
+    CLEANUP_STEPS,
     &[("INFLIGHT_REQUESTS_MAX", 16..=32)],
     &[("TRIM_AFTER_ROWS", 1..=3)],
     &[
@@ -90,6 +92,12 @@ impl SmallLimits {
         }
 
         Self(queues)
+    }
+
+    /// Makes the cleanup of a few tokens take many steps, like that of a large fleet.
+    pub fn shorten_cleanup_steps(&mut self, random: &Random) {
+        let limits = CLEANUP_STEPS.iter().cloned();
+        (self.0).extend(limits.map(|(name, range)| (name, random.between(range))));
     }
 
     /// Replicates the log in small parts, so that a node can be cut off anywhere in it.

@@ -124,6 +124,10 @@ impl Plan {
             plan
         };
 
+        if plan.liveness.is_none() && plan.workloads.contains(&Workload::Fleets) {
+            plan.limits.shorten_cleanup_steps(random);
+        }
+
         // The other kinds of traffic need silence, or fill the write queues.
         let has_room = matches!(plan.traffic(), None | Some(Traffic::Steady(_)));
         if seed % TENANTS_PERIOD == 1 && has_room {

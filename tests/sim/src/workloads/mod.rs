@@ -5,6 +5,7 @@ mod access;
 mod calls;
 mod entities;
 mod expiry;
+mod fleets;
 mod follow;
 mod kv;
 mod leases;
@@ -66,6 +67,8 @@ pub enum Workload {
     Logins,
     /// Entities whose tokens create children while they are revoked.
     Entities,
+    /// Clients that log in again while their revoked tokens are cleaned up.
+    Fleets,
     /// Namespaces that are deleted while they are in use, and created again.
     Tenants,
 }
@@ -83,6 +86,7 @@ impl Workload {
         Self::Leases,
         Self::Logins,
         Self::Entities,
+        Self::Fleets,
     ];
 
     /// Returns how many of its rounds have succeeded. A round is one pass through its calls.
@@ -108,6 +112,7 @@ impl Workload {
             Self::Leases => leases::start(load),
             Self::Logins => logins::start(load).await,
             Self::Entities => entities::start(load).await,
+            Self::Fleets => fleets::start(load),
             Self::Tenants => tenants::start(load).await,
         }
     }
