@@ -15,22 +15,14 @@ import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "launcher"))
-from launcher import dev_cluster  # noqa: E402
+from launcher import dev_cluster, wait_for  # noqa: E402
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
-TIMEOUT_SECONDS = 120
 WRITES_PER_STEP = 30
-
-
-def wait_until(what: str, condition: Callable[[], bool]) -> None:
-    start = time.monotonic()
-    while not condition():
-        assert time.monotonic() - start < TIMEOUT_SECONDS, f"timed out until {what}"
-        time.sleep(0.05)
 
 
 @contextlib.contextmanager
@@ -60,7 +52,7 @@ def active_url(nodes: dict[str, int]) -> str:
         roles.update((role(url), url) for url in nodes)
         return roles.keys() == {"active", "standby"}
 
-    wait_until("all nodes are ready", is_healthy)
+    wait_for("all nodes are ready", is_healthy, interval=0.05)
     return roles["active"]
 
 
@@ -77,7 +69,7 @@ def check_writer(command: list[str], nodes: dict[str, int], unseal_key: str, log
 
         def expect_progress(situation: str) -> None:
             target, start = len(versions()) + WRITES_PER_STEP, time.monotonic()
-            wait_until(f"writes succeed {situation}", lambda: len(versions()) >= target)
+            wait_for(f"writes succeed {situation}", lambda: len(versions()) >= target, interval=0.05)
             print(f"{WRITES_PER_STEP} writes {situation}: {time.monotonic() - start:.1f} s")
 
         expect_progress("with all nodes up")
@@ -108,7 +100,7 @@ def main(binary: str, example: str, writer: str) -> None:
             os.environ.update(re.findall(r"(\w+)=(\S+)", exports))
             with spawn(shlex.split(example), home / "example") as process:
                 output = (home / "example").read_text
-                wait_until("the example prints", lambda: output().count("\n") >= 2 or process.poll() is not None)
+                wait_for("the example prints", lambda: output().count("\n") >= 2 or process.poll() is not None, interval=0.05)
                 assert output().startswith("version 1: abc\ndecrypted: hello\n"), output()
             check_writer(shlex.split(writer), nodes, unseal_key, home / "versions")
 

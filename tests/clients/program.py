@@ -4,7 +4,6 @@ import json
 import subprocess
 import sys
 import tempfile
-import time
 import traceback
 from collections.abc import Callable
 from pathlib import Path
@@ -59,13 +58,6 @@ class Program:
     def expect_error(self, message: str, *arguments: str) -> None:
         result = self.run(*arguments)
         check(result.returncode != 0 and message in result.stderr, result)
-
-
-def wait_until(description: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        check(time.monotonic() < deadline, f"timed out waiting until {description}")
-        time.sleep(0.2)
 
 
 def run_checks(*checks: Callable[[Program], None]) -> None:

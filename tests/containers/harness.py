@@ -4,12 +4,14 @@ import json
 import os
 import subprocess
 import tempfile
-import time
 import unittest
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.request import Request, urlopen
+
+import launcher
+from launcher import CheckFailed, T
 
 HERE = Path(__file__).resolve().parent
 EXAMPLES = HERE.parents[1] / "deploy/compose"
@@ -18,8 +20,6 @@ ADDRESS = "http://127.0.0.1:8200"
 COMMAND_TIMEOUT_SECONDS = 180
 WAIT_TIMEOUT_SECONDS = 60
 REQUEST_TIMEOUT_SECONDS = 10
-
-T = TypeVar("T")
 
 
 class CommandError(Exception):
@@ -54,19 +54,12 @@ def api(path: str, token: str = "", body: dict[str, Any] | None = None) -> Any:
 
 def wait_for(description: str, probe: Callable[[], T]) -> T:
     """Returns the probe's first true result. A timeout reports the logs of all containers."""
-    deadline = time.monotonic() + WAIT_TIMEOUT_SECONDS
-    last_error = None
-    while time.monotonic() < deadline:
-        try:
-            if result := probe():
-                return result
-        except (CommandError, OSError) as error:
-            last_error = error
-        time.sleep(0.1)
-
-    names = run("podman", "ps", "--all", "--format={{.Names}}").split()
-    output = "".join(f"\n--- {name}\n{logs(name)}" for name in names)
-    raise AssertionError(f"timed out waiting for {description}{output}") from last_error
+    try:
+        return launcher.wait_for(description, probe, WAIT_TIMEOUT_SECONDS, retry_on=(CommandError, OSError))
+    except CheckFailed as error:
+        names = run("podman", "ps", "--all", "--format={{.Names}}").split()
+        output = "".join(f"\n--- {name}\n{logs(name)}" for name in names)
+        raise CheckFailed(f"{error}{output}") from None
 
 
 class Project:

@@ -4,20 +4,20 @@ import atexit
 import contextlib
 import itertools
 import json
+import os
 import re
 import tempfile
-import time
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 from typing import Any
 
 from api_server import ApiServer
-from launcher import TIMEOUT_SECONDS, check
-from node import Node
+from launcher import TIMEOUT_SECONDS, check, wait_for
+from nodes import Node
 from proxy import Interceptor, start_proxy
 
+BINARY = os.environ["TENURE_TEST_BINARY"]
 ROOT = Path(__file__).resolve().parents[2]
 GUIDE = (ROOT / "docs/secrets/kubernetes.md").read_text()
 # The Kubernetes namespace of the tests. The guide has its own.
@@ -57,11 +57,15 @@ NAMESPACED_KINDS = [EXISTING_ACCOUNT, EXISTING_ROLE, GENERATED_ROLE]
 ALL_KINDS = [*NAMESPACED_KINDS, CLUSTER_WIDE]
 
 
-def wait_for(description: str, condition: Callable[[], object], seconds: float = TIMEOUT_SECONDS) -> None:
-    deadline = time.monotonic() + seconds
-    while not condition():
-        check(time.monotonic() < deadline, f"timed out waiting for {description}")
-        time.sleep(0.2)
+def start_node(name: str, **environment: str) -> Node:
+    """Starts an active node, which a test can kill and restart."""
+    node = Node(WORK, name, TIMEOUT_SECONDS, request_timeout=TIMEOUT_SECONDS)
+    node.environment = environment
+    CLEANUP.callback(node.stop, kill=True)
+
+    node.start(Path(BINARY))
+    node.activate()
+    return node
 
 
 @cache
@@ -78,7 +82,7 @@ def kubernetes() -> ApiServer:
 def shared_node() -> Node:
     """Returns a node whose environment names the API server, as in a pod."""
     port = str(kubernetes().port)
-    return Node(WORK / "shared", CLEANUP, KUBERNETES_SERVICE_HOST="127.0.0.1", KUBERNETES_SERVICE_PORT=port)
+    return start_node("shared", KUBERNETES_SERVICE_HOST="127.0.0.1", KUBERNETES_SERVICE_PORT=port)
 
 
 def token_of(lease: Any) -> str:
@@ -113,19 +117,23 @@ class Mount:
 
         if in_tenant:
             self.node.call("POST", f"sys/namespaces/{self.tenant}", {})
-        self.node.call("POST", f"sys/mounts/{self.name}", {"type": "kubernetes"}, self.headers)
+        self.node.call("POST", f"sys/mounts/{self.name}", {"type": "kubernetes"}, headers=self.headers)
         self.configure()
         self.write_role(**kind.fields)
 
+    def _send(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
+        response = self.node.send(method, path, body, headers=self.headers)
+        return response.status, response.json
+
     def request(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
-        return self.node.request(method, f"{self.name}/{path}", body, self.headers)
+        return self._send(method, f"{self.name}/{path}", body)
 
     def configure(self, **changes: Any) -> None:
-        self.node.call("POST", f"{self.name}/config", self.config | changes, self.headers)
+        self.node.call("POST", f"{self.name}/config", self.config | changes, headers=self.headers)
 
     def write_role(self, **fields: Any) -> None:
         defaults = {"allowed_kubernetes_namespaces": LAB, "token_default_ttl": "1h", "extra_labels": {"mount": self.name}}
-        self.node.call("POST", f"{self.name}/roles/job", defaults | self.kind.fields | fields, self.headers)
+        self.node.call("POST", f"{self.name}/roles/job", defaults | self.kind.fields | fields, headers=self.headers)
 
     def try_issue(self, **fields: Any) -> tuple[int, Any]:
         return self.request("POST", "creds/job", {"kubernetes_namespace": LAB} | self.kind.request | fields)
@@ -136,14 +144,14 @@ class Mount:
         return lease
 
     def try_revoke(self, lease: Any) -> tuple[int, Any]:
-        return self.node.request("PUT", "sys/leases/revoke", {"lease_id": lease["lease_id"]}, self.headers)
+        return self._send("PUT", "sys/leases/revoke", {"lease_id": lease["lease_id"]})
 
     def revoke(self, lease: Any) -> None:
         status, response = self.try_revoke(lease)
         check(status < 300, f"failed to revoke the lease: {status} {response}")
 
     def leases(self) -> list[str]:
-        status, response = self.node.request("LIST", f"sys/leases/lookup/{self.name}/creds/job", None, self.headers)
+        status, response = self._send("LIST", f"sys/leases/lookup/{self.name}/creds/job")
         check(status in (200, 404), f"failed to list the leases: {status} {response}")
         return response["data"]["keys"] if status == 200 else []
 

@@ -5,10 +5,9 @@ import subprocess
 import unittest
 
 from api_server import collection
-from fixture import GUIDE, LAB, NAMESPACED_KINDS, ROOT, WORK, Mount, kubernetes, shared_node
-from fixture import token_of, wait_for, wait_for_status
-from launcher import TIMEOUT_SECONDS
-from node import BINARY
+from fixture import BINARY, GUIDE, LAB, NAMESPACED_KINDS, ROOT, WORK, Mount, kubernetes, shared_node
+from fixture import token_of, wait_for_status
+from launcher import TIMEOUT_SECONDS, wait_for
 
 
 class Guide(unittest.TestCase):
@@ -25,7 +24,7 @@ class Guide(unittest.TestCase):
             "PATH": f"{self.home}/programs:/usr/bin:/bin",
             "KUBECONFIG": str(kubernetes().kubeconfig),
             "TENURE_ADDR": shared_node().address,
-            "TENURE_TOKEN": shared_node().root_token,
+            "TENURE_TOKEN": shared_node().token,
         }
         return subprocess.run(
             ["bash", "-c", script],

@@ -10,9 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
 from faults import Fault, LateCreation, LostResponse, TakenName
-from fixture import ALL_KINDS, CLEANUP, EXISTING_ACCOUNT, GENERATED_ROLE, WORK, Mount, RoleKind, wait_for
-from launcher import check
-from node import Node
+from fixture import ALL_KINDS, EXISTING_ACCOUNT, GENERATED_ROLE, Mount, RoleKind, start_node
+from launcher import check, wait_for
+from nodes import Node
 
 WITHOUT_GET = replace(GENERATED_ROLE, name="generated role without get", account="tenure-without-get")
 
@@ -52,12 +52,13 @@ def crash_during(node: Node, creations: list[Case], revocations: list[Case], cra
         try:
             wait_for("all calls to be held", lambda: all(case.fault.is_injected for case in cases), 30)
         finally:
-            node.kill()
+            node.stop(kill=True)
             crash.set()
 
     for case, request in zip(cases, requests):
         check(request.exception(), f"{case}: the request finished before the crash")
-    node.start()
+    node.start(node.binary)
+    node.activate()
 
     # An unconfirmed lease is hidden until it expires. It is then listed until the second deletion.
     for case in creations:
@@ -67,7 +68,7 @@ def crash_during(node: Node, creations: list[Case], revocations: list[Case], cra
 class Interruptions(unittest.TestCase):
     @classmethod
     def setUpClass(cls) -> None:
-        node = Node(WORK / "crashing", CLEANUP)
+        node = start_node("crashing")
         crash = threading.Event()
         some_kinds = [EXISTING_ACCOUNT, GENERATED_ROLE]
 

@@ -5,8 +5,9 @@ from typing import Any
 
 from api_server import collection
 from fixture import ALL_KINDS, EXISTING_ACCOUNT, GENERATED_ROLE, LAB, NAMESPACED_KINDS, Mount, RoleKind
-from fixture import kubernetes, wait_for
+from fixture import kubernetes
 from foreign import ForeignObject
+from launcher import wait_for
 from proxy import Call, Response
 
 
@@ -90,7 +91,7 @@ class FailedRevocations(unittest.TestCase):
 class NamespaceDeletion(unittest.TestCase):
     def wait_for_deletion(self, mount: Mount) -> None:
         path = f"sys/namespaces/{mount.tenant}"
-        wait_for("the namespace's deletion", lambda: mount.node.request("GET", path)[0] == 404)
+        wait_for("the namespace's deletion", lambda: mount.node.send("GET", path).status == 404)
         self.assertEqual(mount.objects(), [])
 
     def test_deleting_a_tenure_namespace_deletes_its_objects(self) -> None:

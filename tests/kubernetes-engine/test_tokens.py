@@ -7,7 +7,8 @@ from dataclasses import replace
 
 from api_server import TOKEN_SECONDS_MAX
 from fixture import CLUSTER_WIDE, EXISTING_ACCOUNT, GENERATED_ROLE, LAB, NAMESPACED_KINDS, Mount, RoleKind
-from fixture import kubernetes, token_of, wait_for, wait_for_status
+from fixture import kubernetes, token_of, wait_for_status
+from launcher import wait_for
 
 EXISTING_CLUSTER_ROLE = {"kubernetes_role_name": "cluster-reader", "kubernetes_role_type": "ClusterRole"}
 
@@ -128,7 +129,7 @@ class Tokens(unittest.TestCase):
         for kind in NAMESPACED_KINDS:
             with self.subTest(kind.name):
                 mount = Mount(kind)
-                wrapped = mount.node.call("POST", f"{mount.name}/creds/job", {}, {"X-Vault-Wrap-TTL": "5m"})
+                wrapped = mount.node.call("POST", f"{mount.name}/creds/job", {}, headers={"X-Vault-Wrap-TTL": "5m"})
                 self.assertNotIn("service_account_token", str(wrapped))
 
                 lease = mount.node.call("POST", "sys/wrapping/unwrap", {"token": wrapped["wrap_info"]["token"]})

@@ -13,7 +13,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
-from namespace import check, is_ready, wait_for
+from launcher import check
+from namespace import is_ready, wait_for
 from release import Release
 
 WRITERS = ("plain", "with-id")

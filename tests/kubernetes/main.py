@@ -12,7 +12,8 @@ from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
-from namespace import CheckFailed, check
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "launcher"))
+from launcher import CheckFailed, check
 from release import Release
 from steps import STEPS, Scenario, Step
 

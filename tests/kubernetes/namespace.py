@@ -10,36 +10,18 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
+import launcher
+from launcher import CheckFailed, T, check
 
 # Upper bound for every wait. Debug builds on a busy machine are slow.
 TIMEOUT_SECONDS = 300
 
 
-class CheckFailed(Exception):
-    """A command failed, or a state was not the expected one."""
-
-
-def check(condition: object, message: str) -> None:
-    """Raises CheckFailed with `message` unless `condition` is true."""
-    if not condition:
-        raise CheckFailed(message)
-
-
 def wait_for(what: str, attempt: Callable[[], T | None]) -> T:
     """Calls `attempt` until it returns a true value, and returns that value."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    last_error = ""
-    while time.monotonic() < deadline:
-        try:
-            if result := attempt():
-                return result
-        except CheckFailed as error:
-            last_error = f": {error}"
-        time.sleep(1)
-    raise CheckFailed(f"timed out waiting for {what}{last_error}")
+    return launcher.wait_for(what, attempt, TIMEOUT_SECONDS, interval=1, retry_on=(CheckFailed,))
 
 
 def run(*command: str, stdin: str = "", env: dict[str, str] | None = None) -> str:

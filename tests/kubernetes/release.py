@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import Any
 from urllib.request import HTTPSHandler, ProxyHandler, build_opener
 
-from namespace import TIMEOUT_SECONDS, Namespace, check, is_ready, run, wait_for
+from launcher import check
+from namespace import TIMEOUT_SECONDS, Namespace, is_ready, run, wait_for
 
 CHART = Path(__file__).resolve().parents[2] / "deploy/helm/tenure"
 SERVER_PODS = "--selector=app.kubernetes.io/name=tenure"

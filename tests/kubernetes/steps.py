@@ -12,7 +12,8 @@ from pathlib import Path
 
 import unattended
 from clients import Application, Load
-from namespace import check, run, wait_for
+from launcher import check
+from namespace import run, wait_for
 from release import CHART, Profile, Release, image
 
 PLANNED_TARGET_SECONDS = 1

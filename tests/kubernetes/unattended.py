@@ -6,7 +6,8 @@ import json
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from namespace import CheckFailed, check, is_ready, wait_for
+from launcher import CheckFailed, check
+from namespace import is_ready, wait_for
 from release import SERVER_PODS, Release
 
 if TYPE_CHECKING:

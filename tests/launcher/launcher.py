@@ -2,17 +2,18 @@
 release, and for a development server also Vault's or OpenBao's."""
 
 import contextlib
+import http.client
 import json
 import os
 import re
 import socket
+import ssl
 import subprocess
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 ROOT_TOKEN = "root"
 # Upper bound for every wait. Debug builds on a busy machine are slow.
@@ -20,12 +21,80 @@ TIMEOUT_SECONDS = 120
 
 Command = Sequence[str | Path]
 Process = subprocess.Popen[bytes]
+T = TypeVar("T")
+
+
+class CheckFailed(AssertionError):
+    """A response, a command's result or a state was not the expected one."""
 
 
 def check(condition: object, message: object) -> None:
-    """Fails with `message` unless `condition` is true."""
+    """Raises CheckFailed with `message` unless `condition` is true."""
     if not condition:
-        raise AssertionError(message)
+        raise CheckFailed(message)
+
+
+def wait_for(
+    what: str,
+    attempt: Callable[[], T | None],
+    timeout: float = TIMEOUT_SECONDS,
+    interval: float = 0.1,
+    retry_on: tuple[type[Exception], ...] = (),
+) -> T:
+    """Returns the first true result of `attempt`. An exception in `retry_on` counts as a false result."""
+    deadline = time.monotonic() + timeout
+    last_error = ""
+    while True:
+        try:
+            if result := attempt():
+                return result
+        except retry_on as error:
+            last_error = f": {error}"
+
+        check(time.monotonic() < deadline, f"timed out after {timeout:g} s waiting for: {what}{last_error}")
+        time.sleep(interval)
+
+
+@dataclass
+class Response:
+    status: int
+    body: bytes
+
+    @property
+    def ok(self) -> bool:
+        return 200 <= self.status < 300
+
+    @property
+    def json(self) -> Any:
+        return json.loads(self.body) if self.body else None
+
+    def __str__(self) -> str:
+        return f"{self.status} {self.body[:400].decode(errors='replace')}"
+
+
+def send(
+    address: str,
+    method: str,
+    path: str,
+    body: Any,
+    headers: Mapping[str, str],
+    timeout: float = TIMEOUT_SECONDS,
+    tls: ssl.SSLContext | None = None,
+) -> Response:
+    """Sends one request under /v1/, and follows no redirect. Encodes `body` as JSON unless it is bytes."""
+    if body is not None and not isinstance(body, bytes):
+        body = json.dumps(body).encode()
+
+    scheme, host = address.split("://")
+    if scheme == "https":
+        connection: http.client.HTTPConnection = http.client.HTTPSConnection(host, timeout=timeout, context=tls)
+    else:
+        connection = http.client.HTTPConnection(host, timeout=timeout)
+
+    with contextlib.closing(connection):
+        connection.request(method, f"/v1/{path}", body, headers)
+        response = connection.getresponse()
+        return Response(response.status, response.read())
 
 
 def free_ports(count: int) -> list[int]:
@@ -109,19 +178,9 @@ class DevServer:
     def request(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
         """Returns the status and the JSON body, or None if the body is not JSON."""
         content_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        request = urllib.request.Request(
-            f"{self.address}/v1/{path}",
-            data=None if body is None else json.dumps(body).encode(),
-            headers={"X-Vault-Token": ROOT_TOKEN, "Content-Type": content_type},
-            method=method,
-        )
-        try:
-            response = urllib.request.urlopen(request, timeout=TIMEOUT_SECONDS)
-        except urllib.error.HTTPError as error:
-            response = error
-        with response:
-            text = response.read()
-            return response.status, json.loads(text) if text.startswith(b"{") else None
+        headers = {"X-Vault-Token": ROOT_TOKEN, "Content-Type": content_type}
+        response = send(self.address, method, path, body, headers)
+        return response.status, response.json if response.body.startswith(b"{") else None
 
     def call(self, method: str, path: str, body: Any = None) -> Any:
         """Returns the body of a request that must succeed."""

@@ -13,8 +13,8 @@ from pathlib import Path
 import accounts
 import faults
 from directory import BASE, GROUPS, ODD_NAME, PASSWORD, SERVICE_PASSWORD, Directory, dead_url, directory, user_dn
-from launcher import ROOT_TOKEN, DevServer, check, dev_server, running
-from mount import Mount, expect, wait_for
+from launcher import ROOT_TOKEN, DevServer, check, dev_server, running, wait_for
+from mount import Mount, expect
 
 ROOT = Path(__file__).resolve().parents[2]
 BINARY = sys.argv[1]
@@ -111,7 +111,7 @@ def lockout_protects_the_directory_account(server: DevServer, ldap: Directory) -
     mount, binds = Mount(server, ldap.config()), ldap.binds(ANN)
     expect([mount.status(name, "wrong") for name in ["ann", "Ann"] * 3], [400] * 5 + [403])
     expect((mount.status("ann"), ldap.binds(ANN)), (403, binds + 5))
-    wait_for(lambda: "'ann'" in str(server.call("GET", "sys/locked-users")))
+    wait_for("the lockout", lambda: "'ann'" in str(server.call("GET", "sys/locked-users")), interval=0.02)
     server.call("POST", f"sys/locked-users/{mount.accessor}/unlock/ANN")
     expect(mount.status("ann"), 200)
 
@@ -169,7 +169,7 @@ def the_cli_and_the_agent_log_in(server: DevServer, ldap: Directory) -> None:
           sink "file" {{ config = {{ path = "{sink}" }} }}
         }}""")
     with running([BINARY, "agent", f"-config={config}"], ldap.home / "agent.log", variables, sink.exists):
-        wait_for(lambda: not password.exists())
+        wait_for("the password file's removal", lambda: not password.exists(), interval=0.02)
         tokens.append(sink.read_text())
         for token in tokens:
             found = server.call("POST", "auth/token/lookup", {"token": token.strip()})

@@ -4,12 +4,14 @@ Usage: compare.py VAULT [TENURE]. Without Tenure, prints Vault's results. Fails 
 differs.txt does not list, and on a listed one that is gone."""
 
 import json
+import operator
 import sys
 import tempfile
 import urllib.parse
 from pathlib import Path
 from typing import Any
 
+from comparison import compare
 from directory import BASE, GROUPS, ODD_NAME, PASSWORD, PEOPLE, Directory, dead_url, directory
 from launcher import DevServer, dev_server
 from mount import log_in
@@ -212,6 +214,10 @@ def run(binary: str, home: Path, ldap: Directory) -> Session:
     return session
 
 
+def is_accepted(session: Session, label: str) -> bool:
+    return label in session.results and session.results[label][0] < 300
+
+
 def main() -> None:
     with tempfile.TemporaryDirectory() as temporary, directory(Path(temporary) / "ldap") as ldap:
         vault, *others = [run(binary, Path(temporary) / str(n), ldap) for n, binary in enumerate(sys.argv[1:])]
@@ -221,17 +227,16 @@ def main() -> None:
         return
     [tenure] = others
     lines = (Path(__file__).parent / "differs.txt").read_text().splitlines()
-    expected = {line for line in lines if line and not line.startswith("#")}
-    common = [label for label in vault.results if label in tenure.results]
-    different = [label for label in common if vault.results[label] != tenure.results[label]]
-    for label in different:
-        if label not in expected:
-            print(f"{label}\n  Vault:  {vault.results[label]} {vault.errors[label][:120]}")
-            print(f"  Tenure: {tenure.results[label]} {tenure.errors[label][:120]}")
-    for label in expected.difference(different):
-        print(f"no longer differs: {label}")
-    print(f"{len(common)} requests compared, {len(different)} differ")
-    sys.exit(expected != set(different))
+    expected = [line for line in lines if line and not line.startswith("#")]
+    # Only a server that accepts a setting reads it back, or logs in with it.
+    one_sided = [f"{label}: read" for label in expected if is_accepted(vault, label) != is_accepted(tenure, label)]
+    one_sided.append("ldaps, insecure: 'ann'")
+
+    result = compare(tenure.results, vault.results, expected, matches=operator.eq, one_sided=one_sided)
+    for label in result.unexplained:
+        print(f"{label}\n  Vault:  {vault.errors.get(label, '')[:120]}\n  Tenure: {tenure.errors.get(label, '')[:120]}")
+    print(f"{len(result.common)} requests compared, {len(result.differing)} differ")
+    sys.exit(not result.passed)
 
 
 if __name__ == "__main__":

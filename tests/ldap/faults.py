@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 from directory import PASSWORD, Directory, user_dn
-from launcher import DevServer
-from mount import Mount, expect, wait_for
+from launcher import DevServer, wait_for
+from mount import Mount, expect
 
 # The server's limit for one directory.
 CONNECTIONS = 64
@@ -66,7 +66,7 @@ def abandon_login(mount: Mount, password: str, relay: Relay) -> None:
     """Starts a login, and gives up once the relay has held it for a second."""
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", mount.server.port, timeout=1)) as client:
         client.request("POST", f"/v1/{mount.path}/login/ann", json.dumps({"password": password}))
-        wait_for(lambda: bool(relay.held))
+        wait_for("a held connection", lambda: bool(relay.held), interval=0.02)
         with contextlib.suppress(TimeoutError):
             client.getresponse()
 
@@ -117,7 +117,7 @@ def a_server_that_stalls_is_tried_last(server: DevServer, ldap: Directory) -> No
     with fake_server(relay) as url:
         mount = Mount(server, ldap.config(url=f"{url},{ldap.url}"))
         abandon_login(mount, PASSWORD, relay)
-        wait_for(lambda: f"url={url} " in (ldap.home.parent / "server.log").read_text())
+        wait_for("the server's log message", lambda: f"url={url} " in (ldap.home.parent / "server.log").read_text(), interval=0.02)
         expect((mount.status("ann"), len(relay.held)), (200, 1))
         relay.release.set()
 
@@ -127,7 +127,7 @@ def a_stalled_directory_does_not_block_another(server: DevServer, ldap: Director
     with fake_server(relay) as url, ThreadPoolExecutor(CONNECTIONS) as pool:
         stalled, healthy = Mount(server, ldap.config(url=url)), Mount(server, ldap.config())
         logins = [pool.submit(stalled.status, f"user{number}") for number in range(CONNECTIONS)]
-        wait_for(lambda: len(relay.held) == CONNECTIONS)
+        wait_for("all connections to be held", lambda: len(relay.held) == CONNECTIONS, interval=0.02)
         expect(healthy.renew(healthy.auth("ann")), 200)
         expect(any(login.done() for login in logins), False)
         relay.release.set()
@@ -141,7 +141,7 @@ def concurrent_and_abandoned_binds_count_towards_the_lockout(server: DevServer, 
         binds = ldap.binds(user_dn("ann"))
         abandon_login(mount, "outdated", relay)
         logins = [pool.submit(mount.status, "ann", "outdated") for _ in range(20)]
-        wait_for(lambda: len(relay.held) >= 5)
+        wait_for("five held connections", lambda: len(relay.held) >= 5, interval=0.02)
         relay.release.set()
         expect({login.result() for login in logins}, {400, 403})
         expect((len(relay.held), ldap.binds(user_dn("ann"))), (5, binds + 5))

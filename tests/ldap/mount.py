@@ -1,16 +1,11 @@
 """A mount of the ldap auth method, as its administrator and its users see it."""
 
 import itertools
-import json
-import time
-import urllib.error
 import urllib.parse
-import urllib.request
-from collections.abc import Callable
 from typing import Any
 
 from directory import PASSWORD
-from launcher import TIMEOUT_SECONDS, DevServer, check
+from launcher import DevServer, check, send
 
 NUMBERS = itertools.count()
 
@@ -19,22 +14,10 @@ def expect(actual: object, expected: object) -> None:
     check(actual == expected, f"expected {expected!r}, got {actual!r}")
 
 
-def wait_for(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        check(time.monotonic() < deadline, "timed out")
-        time.sleep(0.02)
-
-
 def log_in(server: DevServer, mount: str, name: str, body: object) -> tuple[int, Any]:
     """Returns the status and body of a login, which is sent without a token."""
-    url = f"{server.address}/v1/{mount}/login/{urllib.parse.quote(name)}"
-    try:
-        response = urllib.request.urlopen(url, json.dumps(body).encode(), TIMEOUT_SECONDS)
-    except urllib.error.HTTPError as error:
-        response = error
-    with response:
-        return response.status, json.load(response)
+    response = send(server.address, "POST", f"{mount}/login/{urllib.parse.quote(name)}", body, {})
+    return response.status, response.json
 
 
 class Mount:

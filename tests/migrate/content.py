@@ -7,6 +7,7 @@ from typing import Any
 import others
 from application import CARD, ROLE_ID
 from launcher import DevServer
+from postgres import Postgres
 
 MARKER = "s3cr3t"
 UNUSED_URL = "https://127.0.0.1:1"
@@ -235,7 +236,7 @@ def change_roles(server: DevServer, paths: list[str]) -> list[str]:
     return list(changes)
 
 
-def write_database(server: DevServer, postgres: others.Postgres | None) -> None:
+def write_database(server: DevServer, postgres: Postgres | None) -> None:
     """Writes a connection. With a database, also a static role, whose password the source owns."""
     connection = {
         "plugin_name": "postgresql-database-plugin",
@@ -247,6 +248,6 @@ def write_database(server: DevServer, postgres: others.Postgres | None) -> None:
     }
     server.call("POST", "database/config/main", connection)
     if postgres:
-        postgres.run("postgres", others.PASSWORD, "CREATE ROLE app LOGIN").check_returncode()
+        postgres.query("CREATE ROLE app LOGIN")
         role = {"db_name": "main", "username": "app", "rotation_period": "24h"}
         server.call("POST", "database/static-roles/fixed", role)

@@ -17,6 +17,7 @@ import content
 import others
 from command import Migrate, Report
 from launcher import DevServer, dev_server
+from postgres import Postgres
 
 
 @contextlib.contextmanager
@@ -160,7 +161,7 @@ def main(binary: str, kind: str, source_binary: str, count: int) -> None:
             (home / name).mkdir()
         source = stack.enter_context(dev_server(source_binary, home / "source"))
         target = stack.enter_context(dev_server(binary, home / "target"))
-        postgres = None if kind == "tenure" else others.Postgres(stack)
+        postgres = None if kind == "tenure" else Postgres(stack, "postgres", others.PASSWORD)
         stored: dict[str, str] = {}
         with stage(f"{kind}: write {count} secrets and the other data"):
             content.write_identity(source)
@@ -196,7 +197,7 @@ def main(binary: str, kind: str, source_binary: str, count: int) -> None:
             for path, body, expected in checks:
                 same(target.call("POST", path, body)["data"], expected, f"{path} {body}")
             same(data(target, "transit/keys/backed-up")["min_available_version"], 0)
-            assert not postgres or postgres.lets_in("app", data(target, "database/static-creds/fixed")["password"])
+            assert not postgres or postgres.accepts("app", data(target, "database/static-creds/fixed")["password"])
             state = next((home / ".tenure-migrate").iterdir()).read_text()
             assert not any(secret in state for secret in migrate.secrets)
         with stage("the application, with a new address and secret ID"):

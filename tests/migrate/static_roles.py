@@ -11,7 +11,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -19,8 +19,9 @@ from typing import Any
 import others
 from command import Migrate, Report
 from content import READ_ONLY
-from launcher import TIMEOUT_SECONDS, DevServer, dev_server
+from launcher import DevServer, dev_server, wait_for
 from main import data, same, stage
+from postgres import Postgres
 from tree import root_only_proxy
 
 STATEMENT = """ALTER ROLE "{{name}}" PASSWORD '{{password}}'"""
@@ -28,13 +29,6 @@ PASSWORD_POLICY = 'length = 24\nrule "charset" { charset = "abcdefghijklmnopqrst
 HANDOVER = ["connection", "Postpone", "migration again", "Move the clients", "Delete the role", "Enable rotation"]
 RERUNS = [(), ("-dry-run", "-overwrite", "-prune"), ("-overwrite", "-prune")]
 HOUR = 3600
-
-
-def wait_for(condition: Callable[[], object], subject: str) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting for {subject}"
-        time.sleep(0.05)
 
 
 def credentials(server: DevServer, role: str) -> tuple[str, str]:
@@ -56,7 +50,7 @@ def next_rotation(report: Report, role: str) -> float:
 class Client:
     """A service that reads its credentials from `server`, and opens a connection, for every query."""
 
-    def __init__(self, postgres: others.Postgres, server: DevServer, role: str) -> None:
+    def __init__(self, postgres: Postgres, server: DevServer, role: str) -> None:
         self.postgres = postgres
         self.server = server
         self.role = role
@@ -92,7 +86,7 @@ class Client:
     def check(self) -> None:
         """Waits for a login that started after this call. No login so far may have failed."""
         wanted = self.logins + 2
-        wait_for(lambda: self.logins >= wanted, "the client's next login")
+        wait_for("the client's next login", lambda: self.logins >= wanted, interval=0.05)
         same(self.failures, [], "failed logins")
 
 
@@ -107,7 +101,7 @@ class Scene:
         self.kind = kind
         self.source = stack.enter_context(dev_server(source_binary, self.home / "source"))
         self.target = stack.enter_context(dev_server(binary, self.home / "target"))
-        self.postgres = others.Postgres(stack)
+        self.postgres = Postgres(stack, "postgres", others.PASSWORD)
 
         self.source.call("POST", "sys/policies/acl/read-only", {"policy": READ_ONLY})
         token = self.source.call("POST", "auth/token/create", {"policies": ["read-only"]})["auth"]["client_token"]
@@ -131,17 +125,12 @@ class Scene:
         }
         server.call("POST", path, connection | fields)
 
-    def sql(self, statement: str) -> str:
-        done = self.postgres.run("postgres", others.PASSWORD, statement)
-        done.check_returncode()
-        return str(done.stdout)
-
     def create_role(self, mount: str, user: str, **fields: Any) -> str:
         """Creates a user, and a role with its name on the source. Returns the role's path."""
         role = f"{mount}/static-roles/{user}"
         timing = {} if "rotation_schedule" in fields else {"rotation_period": HOUR}
 
-        self.sql(f"CREATE ROLE {user} LOGIN")
+        self.postgres.query(f"CREATE ROLE {user} LOGIN")
         self.source.call("POST", role, {"db_name": "main", "username": user, **timing, **fields})
         self.note_password(self.source, role)
         return role
@@ -164,16 +153,16 @@ class Scene:
     def run(self, *flags: str, status: int = 0) -> Report:
         """Runs the migration, which must not change any password in the database."""
         query = "SELECT rolname, rolpassword FROM pg_authid ORDER BY 1"
-        before = self.sql(query)
+        before = self.postgres.query(query)
 
         report = self.migrate.run(*flags, status=status)
 
-        assert self.sql(query) == before, "the migration changed a password"
+        assert self.postgres.query(query) == before, "the migration changed a password"
         return report
 
     def check_copy(self, role: str) -> None:
         assert credentials(self.target, role) == credentials(self.source, role), f"{role} has another password"
-        assert self.postgres.lets_in(*credentials(self.target, role)), role
+        assert self.postgres.accepts(*credentials(self.target, role)), role
 
     def check_reruns_keep(self, role: str) -> Report:
         """Checks that no flag changes the role in Tenure, or claims to. Returns the last report."""
@@ -272,11 +261,11 @@ def check_handover(scene: Scene, mount: str) -> None:
         adopted = credentials(target, role)
         with client.turn:
             target.call("POST", role, {"disable_automated_rotation": False, "rotation_period": 5})
-            wait_for(lambda: credentials(target, role) != adopted, "Tenure's first rotation")
+            wait_for("Tenure's first rotation", lambda: credentials(target, role) != adopted, interval=0.05)
             target.call("POST", role, {"rotation_period": HOUR})
-            wait_for(lambda: "rotation_pending" not in data(target, role), "the end of the rotation")
+            wait_for("the end of the rotation", lambda: "rotation_pending" not in data(target, role), interval=0.05)
         scene.note_password(target, role)
-        assert not scene.postgres.lets_in(*adopted)
+        assert not scene.postgres.accepts(*adopted)
 
         same(findings(scene.check_reruns_keep(role), role, ""), [])
         check_source_cleanup(scene, mount, role)
@@ -290,7 +279,7 @@ def check_early_rotation(scene: Scene, mount: str) -> None:
     scene.run()
     scene.write_connection(scene.target, f"{mount}/config/main")
 
-    scene.sql("CREATE ROLE early_b LOGIN")
+    scene.postgres.query("CREATE ROLE early_b LOGIN")
     scene.target.call("POST", role, {"alternate_username": "early_b", "rotation_statements": [STATEMENT]})
     same(findings(scene.check_reruns_keep(role), role, "Both servers rotate"), [])
 
@@ -316,7 +305,7 @@ def check_early_rotation(scene: Scene, mount: str) -> None:
     rotated = credentials(scene.target, role)
     scene.run("-overwrite", f"-state={scene.home}/.tenure-migrate/other")
     assert credentials(scene.target, role) == rotated
-    assert scene.postgres.lets_in(*rotated)
+    assert scene.postgres.accepts(*rotated)
 
     scene.source.call("POST", f"{mount}/config/main", {"allowed_roles": ["other"]})
     scene.run("-overwrite")
@@ -443,7 +432,7 @@ def check_schedule(scene: Scene, mount: str) -> None:
 
 
 def check_two_users(scene: Scene, mount: str) -> None:
-    scene.sql("CREATE ROLE pair_b LOGIN")
+    scene.postgres.query("CREATE ROLE pair_b LOGIN")
     role = scene.create_role(mount, "pair", alternate_username="pair_b", disable_automated_rotation=True)
     if credentials(scene.source, role)[0] == "pair":
         scene.rotate(scene.source, role)
@@ -460,7 +449,7 @@ def check_two_users(scene: Scene, mount: str) -> None:
 
     scene.rotate(scene.source, role)
     same(scene.run("-overwrite", status=2).paths("failed", "other user"), {role})
-    assert scene.postgres.lets_in(*credentials(scene.target, role))
+    assert scene.postgres.accepts(*credentials(scene.target, role))
 
     scene.target.call("DELETE", role)
     scene.run(f"-overwrite-path={role}")
@@ -482,11 +471,11 @@ def check_namespace(scene: Scene) -> None:
         scene.check_copy(role)
 
     scene.source.call("DELETE", "sys/namespaces/shop")
-    wait_for(lambda: scene.source.request("GET", "sys/namespaces/shop")[0] == 404, "the namespace's deletion")
+    wait_for("the namespace's deletion", lambda: scene.source.request("GET", "sys/namespaces/shop")[0] == 404, interval=0.05)
 
     [finding] = findings(scene.run("-prune"), "shop/", "deleted on the source")
     assert finding["remedy"].startswith("Keep it"), finding
-    assert scene.postgres.lets_in(*credentials(scene.target, role))
+    assert scene.postgres.accepts(*credentials(scene.target, role))
 
 
 def main(binary: str, kind: str, source_binary: str) -> None:

@@ -17,7 +17,8 @@ from pathlib import Path
 
 import reference
 import stack
-from nodes import TIMEOUT_SECONDS, CheckFailed, check, wait_for
+from launcher import CheckFailed, check
+from nodes import TIMEOUT_SECONDS, wait_for
 from stack import ROOT, MonitoredNode, Prometheus
 
 REFERENCE = ROOT / "docs/reference/metrics.md"

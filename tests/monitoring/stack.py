@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import socket
 import subprocess
 import urllib.error
 import urllib.parse
@@ -14,16 +13,11 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from nodes import CheckFailed, Node, check, wait_for
+from launcher import CheckFailed, check, free_ports
+from nodes import Node, wait_for
 
 ROOT = Path(__file__).resolve().parents[2]
 RULES = ROOT / "deploy/monitoring/alerts.yaml"
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 class MonitoredNode(Node):
@@ -31,7 +25,7 @@ class MonitoredNode(Node):
 
     def __init__(self, parent: Path, name: str) -> None:
         super().__init__(parent, name)
-        self.metrics_port, self.tls_port = free_port(), free_port()
+        self.metrics_port, self.tls_port = free_ports(2)
         self.extra_config = f"""
             listener "tcp" {{
               address = "127.0.0.1:{self.tls_port}"
@@ -84,7 +78,7 @@ class Prometheus:
     """A client for Prometheus's HTTP API."""
 
     def __init__(self) -> None:
-        self.address = f"127.0.0.1:{free_port()}"
+        self.address = f"127.0.0.1:{free_ports(1)[0]}"
 
     def get(self, path: str, parameters: dict[str, str] | None = None) -> Any:
         url = f"http://{self.address}/api/v1/{path}?{urllib.parse.urlencode(parameters or {})}"

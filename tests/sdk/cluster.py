@@ -1,40 +1,28 @@
 """A cluster with TLS and a PostgreSQL server, on loopback."""
 
 import contextlib
-import glob
 import json
-import os
-import shutil
 import signal
 import ssl
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "launcher"))
-from launcher import free_ports, spawn  # noqa: E402
-
-T = TypeVar("T")
+from launcher import T, free_ports, send, spawn, wait_for
+from postgres import Postgres as Postgres
 
 # The limit of every call and wait, which a busy machine must not exceed.
 TIMEOUT_S = 60.0
-NOBODY = 65534
 
 
 def wait_until(what: str, attempt: Callable[[], T | None], timeout: float = TIMEOUT_S) -> T:
     """Returns the first true result of `attempt`."""
-    deadline = time.monotonic() + timeout
-    while not (result := attempt()):
-        if time.monotonic() > deadline:
-            raise AssertionError(f"timed out after {timeout:g} s waiting until {what}")
-        time.sleep(0.1)
-    return result
+    return wait_for(what, attempt, timeout)
 
 
 def expect_for(seconds: float, check: Callable[[], object]) -> None:
@@ -126,15 +114,8 @@ class Cluster:
     ) -> tuple[int, bytes]:
         """Returns the status and the body of one node's response."""
         headers = {"X-Vault-Token": token or self.root_token}
-        request = urllib.request.Request(
-            f"{address}/v1/{path}", body or None, headers, method=method
-        )
-        try:
-            response = urllib.request.urlopen(request, timeout=TIMEOUT_S, context=self._tls)
-        except urllib.error.HTTPError as error:
-            response = error
-        with response:
-            return response.status, response.read()
+        response = send(address, method, path, body or None, headers, TIMEOUT_S, self._tls)
+        return response.status, response.body
 
     def status(self, address: str, path: str, method: str = "GET", body: bytes = b"") -> int:
         """Returns the status of one node's response, or 0 if the node is down or frozen."""
@@ -220,75 +201,16 @@ class Cluster:
         wait_until("all nodes serve", lambda: all([serves(a) for a in self.addresses]))
 
 
-class Postgres:
-    """A server with the table `orders`, which every user can read."""
-
-    def __init__(self, home: Path) -> None:
-        self.port = free_ports(1)[0]
-        self.environment = {
-            "PGHOST": "127.0.0.1",
-            "PGPORT": str(self.port),
-            "PGDATABASE": "postgres",
-            "PGSSLMODE": "disable",
-        }
-        self._bin = _find_postgres()
-        # PostgreSQL does not run as root.
-        user = NOBODY if os.geteuid() == 0 else None
-        (home / "password").write_text("admin")
-        if user is not None:
-            shutil.chown(home, user)
-        options: dict[str, Any] = {"cwd": home, "user": user, "group": user}
-        init = ["-N", "--no-locale", "-EUTF8", "-Apassword", "-Uadmin", "--pwfile=password", "data"]
-        subprocess.run([self._bin / "initdb", *init], check=True, capture_output=True, **options)
-        settings = ["-D", "data", "-F", "-h", "127.0.0.1", "-p", str(self.port), "-k", ""]
-        with (home / "log").open("w") as log:
-            self._process = subprocess.Popen(
-                [self._bin / "postgres", *settings], stderr=log, **options
-            )
-
-    def prepare(self) -> None:
-        wait_until("PostgreSQL accepts logins", lambda: self.accepts("admin", "admin"))
-        self._query("admin", "admin", "CREATE TABLE orders (); GRANT SELECT ON orders TO PUBLIC")
-
-    def stop(self) -> None:
-        self._process.send_signal(signal.SIGINT)
-        self._process.wait()
-
-    def _query(self, username: str, password: str, sql: str) -> str:
-        environment = self.environment | {"PGUSER": username, "PGPASSWORD": password}
-        command: list[str | Path] = [self._bin / "psql", "-XAtc", sql]
-        return subprocess.check_output(command, env=environment, text=True, stderr=subprocess.PIPE)
-
-    def accepts(self, username: str, password: str) -> bool:
-        try:
-            return self._query(username, password, "SELECT current_user").strip() == username
-        except subprocess.CalledProcessError:
-            return False
-
-    def users(self) -> set[str]:
-        return set(self._query("admin", "admin", "SELECT rolname FROM pg_roles").split())
-
-
-def _find_postgres() -> Path:
-    if directory := os.environ.get("TENURE_TEST_POSTGRES_BIN"):
-        return Path(directory)
-    if programs := sorted(glob.glob("/usr/lib/postgresql/*/bin/postgres")):
-        return Path(programs[-1]).parent
-    return Path(subprocess.check_output(["pg_config", "--bindir"], text=True).strip())
-
-
 @contextlib.contextmanager
 def servers(binary: str) -> Iterator[tuple[Cluster, Postgres]]:
-    """Runs both, with kv at `secret`."""
+    """Runs both, with kv at `secret` and the table `orders`, which every user can read."""
     with contextlib.ExitStack() as stack:
-        homes = [Path(stack.enter_context(tempfile.TemporaryDirectory())) for _ in range(2)]
-        postgres = Postgres(homes[0])
-        stack.callback(postgres.stop)
-        cluster = Cluster(binary, homes[1])
+        postgres = Postgres(stack, "admin", "admin", "password", TIMEOUT_S)
+        postgres.query("CREATE TABLE orders (); GRANT SELECT ON orders TO PUBLIC")
+        cluster = Cluster(binary, Path(stack.enter_context(tempfile.TemporaryDirectory())))
         stack.callback(cluster.stop)
         try:
             cluster.start()
-            postgres.prepare()
             cluster.call("POST", "sys/mounts/secret", type="kv", options={"version": "2"})
             yield cluster, postgres
         except Exception:
@@ -301,12 +223,11 @@ def write_database_role(
     cluster: Cluster, postgres: Postgres, mount: str, name: str, ttl: int, max_ttl: int
 ) -> None:
     """Writes a role with a connection of its own, so that roles do not wait for each other."""
-    url = "postgresql://{{username}}:{{password}}@127.0.0.1:%d/postgres?sslmode=disable"
     cluster.call(
         "POST",
         f"{mount}/config/{name}",
         plugin_name="postgresql-database-plugin",
-        connection_url=url % postgres.port,
+        connection_url=postgres.address,
         username="admin",
         password="admin",
         allowed_roles=name,

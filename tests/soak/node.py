@@ -1,16 +1,15 @@
 """One Tenure server whose clocks can be advanced, and the resources that it uses."""
 
-import http.client
-import json
 import os
 import struct
 import subprocess
 import sys
-import time
 from pathlib import Path
+from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "launcher"))
-from launcher import free_ports, spawn_node, wait_until_up  # noqa: E402
+from launcher import TIMEOUT_SECONDS, wait_for
+from nodes import Node
 
 WAIT_SECONDS = 60
 
@@ -21,42 +20,27 @@ FREQUENT_SNAPSHOTS = """
 """
 
 
-def wait_for(what, condition):
-    deadline = time.monotonic() + WAIT_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"timed out waiting for {what}")
-        time.sleep(0.003)
-
-
-class Node:
-    def __init__(self, binary, directory, storage):
-        self.binary, self.directory = binary, directory
-        self.port, self.peer_port = free_ports(2)
-        self.storage = 'node_id = "soak"\n' + storage
-        self.process = self.key = self.root = None
-        self.skipped = self.requests = 0
-        self.stopped_cpu_seconds = 0.0
-        (directory / "skipped").write_bytes(bytes(8))
-        source = Path(__file__).with_name("skip.c")
-        subprocess.run(["cc", "-shared", "-fPIC", "-o", directory / "skip.so", source], check=True)
-
-    def start(self):
-        environment = {
+class SoakNode(Node):
+    def __init__(self, parent: Path, storage: str) -> None:
+        super().__init__(parent, "soak", TIMEOUT_SECONDS, request_timeout=WAIT_SECONDS)
+        self.storage_config = storage
+        self.environment = {
             "LD_PRELOAD": str(self.directory / "skip.so"),
             "SKIP_FILE": str(self.directory / "skipped"),
             "AWS_EC2_METADATA_DISABLED": "true",
         }
-        ports = self.port, self.peer_port
-        self.process = spawn_node(self.binary, self.directory, ports, environment, self.storage)
-        wait_until_up(self.process, self.directory / "server.log", lambda: self.status("sys/seal-status") == 200)
-        if self.key is None:
-            keys = self.call("PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
-            self.key, self.root = keys["keys"][0], keys["root_token"]
-        self.call("PUT", "sys/unseal", {"key": self.key})
-        wait_for("an active node", lambda: self.status("sys/health") == 200)
+        self.skipped = self.requests = 0
+        self.stopped_cpu_seconds = 0.0
 
-    def stop(self):
+        (self.directory / "skipped").write_bytes(bytes(8))
+        source = Path(__file__).with_name("skip.c")
+        subprocess.run(["cc", "-shared", "-fPIC", "-o", self.directory / "skip.so", source], check=True)
+
+    def start(self, binary: Path) -> None:
+        super().start(binary)
+        self.activate(WAIT_SECONDS)
+
+    def stop_and_measure(self):
         """Stops the server, which flushes its memtables. Returns its peak memory in bytes."""
         self.process.terminate()
         _, status, usage = os.wait4(self.process.pid, 0)
@@ -65,32 +49,9 @@ class Node:
         self.stopped_cpu_seconds += usage.ru_utime + usage.ru_stime
         return usage.ru_maxrss << 10
 
-    def kill(self):
-        if self.process and self.process.returncode is None:
-            self.process.kill()
-            self.process.wait()
-
-    def send(self, method, path, body, headers):
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=WAIT_SECONDS)
-        try:
-            connection.request(method, f"/v1/{path}", body and json.dumps(body), headers)
-            response = connection.getresponse()
-            return response.status, json.loads(response.read() or "{}")
-        finally:
-            connection.close()
-
-    def status(self, path):
-        try:
-            return self.send("GET", path, None, {})[0]
-        except OSError:
-            return None
-
-    def call(self, method, path, body=None, token=None, headers=()):
+    def call(self, *arguments: Any, **options: Any) -> Any:
         self.requests += 1
-        headers = {"X-Vault-Token": token or self.root or "", **dict(headers)}
-        status, response = self.send(method, path, body, headers)
-        assert status < 300, f"{method} {path}: {status} {response}"
-        return response
+        return super().call(*arguments, **options)
 
     def advance(self, seconds):
         """Lets time pass, and waits until the cleanup that it causes has stopped writing."""
@@ -100,10 +61,10 @@ class Node:
         indexes = []
 
         def is_quiet():
-            indexes.append(self.send("GET", "sys/leader", None, {})[1]["raft_applied_index"])
+            indexes.append(self.send("GET", "sys/leader", token="").json["raft_applied_index"])
             return indexes[-3:] == [indexes[-1]] * 3
 
-        wait_for("the cleanup", is_quiet)
+        wait_for("the cleanup", is_quiet, WAIT_SECONDS, interval=0.003)
 
     def take_peak_memory(self):
         """Returns the peak memory in bytes since the last call."""
@@ -121,7 +82,7 @@ class Node:
     def disk_bytes(self):
         """Returns the size of the data directory. Snapshots share files with the state."""
         sizes = {}
-        for parent, _, names in os.walk(self.directory / "data"):
+        for parent, _, names in os.walk(self.data):
             for name in names:
                 try:
                     file = os.stat(Path(parent, name))

@@ -11,7 +11,8 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from nodes import Node, check, wait_for
+from launcher import check
+from nodes import Node, wait_for
 
 # Response fields that count down, or that differ between a node and its restored copy.
 VOLATILE = {"ttl", "encryptions", "counter", "counting", "last_vault_rotation", "next_vault_rotation"}

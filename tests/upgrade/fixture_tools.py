@@ -12,7 +12,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from nodes import TIMEOUT_SECONDS, check, wait_for
+from launcher import check
+from nodes import TIMEOUT_SECONDS, wait_for
 
 NOBODY = 65534
 

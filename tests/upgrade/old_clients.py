@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from fixture_tools import run
-from nodes import TIMEOUT_SECONDS, Node, check, wait_for
+from launcher import check
+from nodes import TIMEOUT_SECONDS, Node, wait_for
 from releases import Release
 
 REPOSITORY = Path(__file__).resolve().parents[2]

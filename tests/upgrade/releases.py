@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 import subprocess
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from nodes import CheckFailed
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "launcher"))
+from launcher import CheckFailed
 
 PROTO_CRATE = Path(__file__).resolve().parents[2] / "proto/src/lib.rs"
 

@@ -14,7 +14,9 @@ import sys
 import tempfile
 from pathlib import Path
 
-from nodes import TIMEOUT_SECONDS, CheckFailed, Node, check, wait_for
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "launcher"))
+from launcher import CheckFailed, check
+from nodes import TIMEOUT_SECONDS, Node, wait_for
 from old_clients import OldClients
 from releases import Release
 from workload import Workload
@@ -246,11 +248,10 @@ class RollingUpgrade:
 
     @staticmethod
     def initialize(node: Node) -> tuple[str, str]:
-        keys = node.call("PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
-        node.token = keys["root_token"]
-        node.unseal(keys["keys"][0])
+        node.initialize()
+        node.unseal(node.unseal_key)
         wait_for("an active node", node.is_active)
-        return keys["keys"][0], node.token
+        return node.unseal_key, node.token
 
     def join(self, binary: Path) -> Node:
         node = self.new_node(binary, join=self.members)

@@ -6,7 +6,8 @@ import random
 import threading
 from dataclasses import dataclass, field
 
-from nodes import Node, check, wait_for
+from launcher import check
+from nodes import Node, wait_for
 
 # Keys per writer. They are overwritten and deleted, so that a write that is undone is detected.
 KEYS = 12

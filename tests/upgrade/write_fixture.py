@@ -26,7 +26,8 @@ from typing import Any
 import fixture_content as content
 from fixture_content import Recorder
 from fixture_tools import PgpKey, postgres, shifted_clock
-from nodes import CheckFailed, Node, check, wait_for
+from launcher import CheckFailed, check
+from nodes import Node, wait_for
 
 FIXTURES = Path(__file__).parent / "fixtures"
 STATIC_SEAL = f'seal "static" {{\n  current_key_id = "a"\n  current_key = "{"07" * 32}"\n}}\n'

@@ -1,5 +1,5 @@
 """Sends the same requests to Tenure and to Vault (`provider_config`) or OpenBao (the device flow),
-and then migrates each. Every difference must be in DIFFERENCES.
+and then migrates each. Every difference must be in FROM_VAULT or FROM_OPENBAO.
 
 Vault and OpenBao have fixed hosts for Google's APIs and for `fetch_groups` with Entra ID, so no login
 here uses those settings on them.
@@ -18,20 +18,21 @@ from typing import Any
 import mock as mocks
 from check import ROLE
 from command import Migrate
+from comparison import compare
 from launcher import DevServer
 from main import data, same, stage
 from mock import ACCOUNT, ADMIN, CLIENT, Fields, Mock, add_group, browser_login, client_config, object_id, outcome
 
 # Patterns of the cases that differ, each followed by Tenure's result. docs/reference/compatibility.md gives the reasons.
-DIFFERENCES = [
-    # From Vault.
+FROM_VAULT = [
     r'gsuite (gsuite_admin_impersonate|impersonate_principal|user_custom_schemas|domain)=(" "|[-.\d]+): rejected',
     r"(provider secureauth|unknown \w+|key with (private_key=a|client_email=)): rejected",
     r"""\w+: (ann with \{"groups_claim": "/groups"\}|19,000 groups|Graph responds \[(429|503), .*): \['p1', 'p249'\]""",
     r"""\w+: claims \{("_claim_sources": null|.*"hasgroups": true)\}: \['p1', 'p249'\]""",
     r'\w+: Graph responds \[200, \{("value": \[""\])?\}\]: denied',
     r'jwt: (claims \{"oid": null\}|bob with the access token "a\\nb"): denied',
-    # From OpenBao.
+]
+FROM_OPENBAO = [
     r'(callback_mode="direct"|poll_interval=(true|false|-1|301)): rejected',
     r"""callback_mode=(null|""): \['client', None\]""",
     r"(update without callback_mode|no redirect URIs): \['device'\]",
@@ -203,32 +204,33 @@ def migrate_openbao(migrate: Migrate, source: DevServer, target: DevServer, _: M
         same((role["callback_mode"], role.get("poll_interval", 0)), (mode, interval))
 
 
-def compare(
+def compare_and_migrate(
     tenure: str,
     other: str,
     cases: Callable[[DevServer, Mock, bool], Results],
     check_migration: Callable[[Migrate, DevServer, DevServer, Mock], None],
-) -> list[str]:
-    """Returns the cases that differ, each with Tenure's result."""
+    patterns: list[str],
+) -> bool:
+    """Returns whether the patterns match exactly the cases that differ."""
     with tempfile.TemporaryDirectory() as directory, mocks.running() as mock:
         home, name = Path(directory), Path(other).name
         with mocks.server(other, home / "source", mock) as source:
             with mocks.server(tenure, home / "ours", mock) as server:
                 ours, theirs = dict(cases(server, mock, True)), dict(cases(source, mock, False))
-            different = [case for case in ours if ours[case] != theirs[case]]
-            print(f"{name}: compared {len(ours)} cases, of which {len(different)} differ")
-            for case in different:
+            result = compare(ours, theirs, patterns, matches=lambda known, case: re.fullmatch(known, f"{case}: {ours[case]}"))
+            print(f"{name}: compared {len(ours)} cases, of which {len(result.differing)} differ")
+            for case in result.differing:
                 print(f"  {case}: {theirs[case]} in {name}, {ours[case]} in Tenure")
             with mocks.server(tenure, home / "target", mock) as target, stage(f"migration from {name}"):
                 token = source.call("POST", "auth/token/create", {})["auth"]["client_token"]
                 check_migration(Migrate(tenure, home, source, token, target), source, target, mock)
-    return [f"{case}: {ours[case]}" for case in different]
+    return result.passed
 
 
 def main(tenure: str, vault: str, bao: str) -> None:
-    different = compare(tenure, vault, provider_cases, migrate_vault) + compare(tenure, bao, device_cases, migrate_openbao)
-    same([case for case in different if not any(re.fullmatch(known, case) for known in DIFFERENCES)], [], "unexplained")
-    same([known for known in DIFFERENCES if not any(re.fullmatch(known, case) for case in different)], [], "outdated")
+    matches_vault = compare_and_migrate(tenure, vault, provider_cases, migrate_vault, FROM_VAULT)
+    matches_openbao = compare_and_migrate(tenure, bao, device_cases, migrate_openbao, FROM_OPENBAO)
+    sys.exit(not (matches_vault and matches_openbao))
 
 
 if __name__ == "__main__":

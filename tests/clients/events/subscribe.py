@@ -17,7 +17,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from launcher import ROOT_TOKEN, TIMEOUT_SECONDS, DevServer, check, dev_server, free_ports, spawn_node, wait_until_up
+from launcher import ROOT_TOKEN, TIMEOUT_SECONDS, DevServer, check, dev_server, free_ports, wait_until_up
+from nodes import Node
 
 # Allows the events below `app` in both mounts.
 POLICY = """
@@ -100,28 +101,24 @@ def tenure_node(binary: str, vault: str, home: Path) -> Iterator[tuple[DevServer
     certificate = "req -x509 -newkey rsa:2048 -nodes -subj /CN=tenure -addext subjectAltName=IP:127.0.0.1"
     files = ["-keyout", "tls.key", "-out", "tls.crt"]
     subprocess.run(["openssl", *certificate.split(), *files], cwd=home, check=True, capture_output=True)
-    api, peer, tls = free_ports(3)
-    listener = f'listener "tcp" {{\naddress = "127.0.0.1:{tls}"\ntls_cert_file = "tls.crt"\ntls_key_file = "tls.key"\n}}'
-    process = spawn_node(binary, home, (api, peer), os.environ, 'node_id = "a"', listener)
-    server = DevServer(api)
 
-    def has_status(status: int) -> bool:
-        with contextlib.suppress(OSError):
-            return server.request("GET", "sys/health")[0] == status
-        return False
+    node = Node(home, "a", TIMEOUT_SECONDS, request_timeout=TIMEOUT_SECONDS)
+    node.environment = dict(os.environ)
+    [tls] = free_ports(1)
+    tls_files = f'tls_cert_file = "{home}/tls.crt"\ntls_key_file = "{home}/tls.key"'
+    node.extra_config = f'listener "tcp" {{\naddress = "127.0.0.1:{tls}"\n{tls_files}\n}}'
 
     try:
-        wait_until_up(process, home / "server.log", lambda: has_status(501))
-        keys = server.call("POST", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
-        server.call("POST", "sys/unseal", {"key": keys["keys"][0]})
-        wait_until_up(process, home / "server.log", lambda: has_status(200))
-        clis = [Cli(vault, home, address) for address in (server.address, f"https://127.0.0.1:{tls}")]
-        created = clis[0].run(keys["root_token"], "token", "create", f"-id={ROOT_TOKEN}")
+        node.start(Path(binary))
+        check(node.request("GET", "sys/health").status == 501, "a new node does not report that it is uninitialized")
+        node.activate()
+
+        clis = [Cli(vault, home, address) for address in (node.address, f"https://127.0.0.1:{tls}")]
+        created = clis[0].run(node.token, "token", "create", f"-id={ROOT_TOKEN}")
         check(created.returncode == 0, created.stderr)
-        yield server, clis
+        yield DevServer(node.api_port), clis
     finally:
-        process.kill()
-        process.wait()
+        node.stop(kill=True)
 
 
 def wait_for_marker(server: DevServer, process: subprocess.Popen[bytes], output: Path, name: str) -> None:

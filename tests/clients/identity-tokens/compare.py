@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import jwt
+from comparison import compare, read_reasons
 from issuer import ALGORITHMS, Issuer, start
 
 Results = Iterator[tuple[str, Any]]
@@ -202,17 +203,13 @@ def run(binary: str) -> tuple[dict[str, str], int]:
 
 def main(tenure: str, vault: str) -> None:
     (ours, requests), (theirs, _) = run(tenure), run(vault)
-    differing = {case for case in theirs if ours[case] != theirs[case]}
-    unexplained, is_stale = set(differing), False
-    for line in Path(__file__).with_name("differs.txt").read_text().splitlines()[1:]:
-        pattern, reason = line.split("  ", 1)
-        explained = set(filter(re.compile(pattern).search, differing))
-        print(f"{len(explained):4} {reason}")
-        unexplained, is_stale = unexplained - explained, is_stale or not explained
-    for case in sorted(unexplained):
-        print(f"{case}\n  tenure: {ours[case]}\n  vault:  {theirs[case]}")
-    print(f"{requests} requests in {len(theirs)} cases; {len(differing)} cases differ, {len(unexplained)} unexplained")
-    sys.exit(is_stale or bool(unexplained))
+
+    reasons = read_reasons(Path(__file__).with_name("differs.txt"))
+    result = compare(ours, theirs, reasons)
+    for pattern, reason in reasons.items():
+        print(f"{result.counts[pattern]:4} {reason}")
+    print(f"{requests} requests in {len(theirs)} cases; {len(result.differing)} cases differ, {len(result.unexplained)} unexplained")
+    sys.exit(not result.passed)
 
 
 if __name__ == "__main__":

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import jwt
 from issuer import POLICY
-from nodes import Node, check, wait_for
+from launcher import check
+from nodes import Node, wait_for
 
 OIDC = "identity/oidc"
 
@@ -18,13 +19,13 @@ OIDC = "identity/oidc"
 def start_cluster(binary: Path, nodes: list[Node]) -> None:
     first = nodes[0]
     first.start(binary)
-    keys = first.call("PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
+    first.initialize()
     for node in nodes:
-        node.token = keys["root_token"]
+        node.token = first.token
         if node is not first:
             node.join = [first]
             node.start(binary)
-        node.unseal(keys["keys"][0])
+        node.unseal(first.unseal_key)
         wait_for("an active node", first.is_active)
     wait_for("three voters", lambda: first.call("GET", "sys/storage/raft/autopilot/state")["data"]["failure_tolerance"])
 

@@ -3,8 +3,8 @@
 import json
 
 import hvac
-from launcher import check
-from program import Program, run_checks, wait_until
+from launcher import check, wait_for
+from program import Program, run_checks
 
 EVERYTHING = ["create", "read", "update", "patch", "delete", "list", "sudo"]
 ADMIN_POLICY = json.dumps({"path": {"*": {"capabilities": EVERYTHING}}})
@@ -27,7 +27,7 @@ def bao_manages_namespaces(bao: Program) -> None:
 
     bao.expect_error("child", "namespace", "delete", "shop")
     bao.output("namespace", "delete", "-namespace=shop", "eu")
-    wait_until("it is deleted", lambda: "not found" in bao.run("namespace", "lookup", "-namespace=shop", "eu").stderr)
+    wait_for("it is deleted", lambda: "not found" in bao.run("namespace", "lookup", "-namespace=shop", "eu").stderr)
 
 
 def bao_works_in_a_namespace(bao: Program) -> None:
@@ -95,7 +95,7 @@ def hvac_works_in_a_namespace(program: Program) -> None:
         check(is_denied(hvac.Client(url, shop.token, namespace=other)), f"the token works in {other}")
 
     platform.sys.delete_namespace("shop")
-    wait_until("it is deleted", lambda: platform.sys.list_namespaces()["data"]["keys"] == ["bank/"])
+    wait_for("it is deleted", lambda: platform.sys.list_namespaces()["data"]["keys"] == ["bank/"])
 
     platform.sys.create_namespace("shop")
     check(is_denied(shop), "the token works in a namesake")

@@ -8,8 +8,8 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from launcher import check, free_ports, running
-from program import Program, run_checks, wait_until
+from launcher import check, free_ports, running, wait_for
+from program import Program, run_checks
 
 JOB = Path(__file__).with_name("job.hcl")
 ROLE = {
@@ -75,7 +75,7 @@ def running_agent(nomad: Program) -> Iterator[str]:
 
     command = [*unprivileged_command(nomad), "agent", "-dev", f"-config={config}"]
     with running(command, nomad.home / "nomad.log", nomad.environment, is_ready):
-        wait_until("Nomad has a signing key", lambda: "active" in nomad.output("operator", "root", "keyring", "list"))
+        wait_for("Nomad has a signing key", lambda: "active" in nomad.output("operator", "root", "keyring", "list"))
         yield address
 
 
@@ -99,7 +99,7 @@ def a_job_reads_its_secret(nomad: Program) -> None:
         server.call("POST", "auth/jwt-nomad/role/jobs", ROLE)
 
         nomad.output("job", "run", "-detach", str(JOB))
-        wait_until("the job completes", is_complete)
+        wait_for("the job completes", is_complete)
 
         printed = nomad.output("alloc", "logs", "-job", "shop")
         check(printed == "canary\n", f"the job printed {printed!r}")

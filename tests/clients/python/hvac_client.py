@@ -17,7 +17,8 @@ import hvac
 from cryptography.hazmat.primitives.asymmetric import ec
 from hvac.exceptions import Forbidden, InternalServerError, InvalidPath, InvalidRequest, VaultError
 from launcher import ROOT_TOKEN, DevServer, check, dev_server
-from others import GitHub, Postgres, certificate, github, moto, service_account
+from others import PASSWORD, GitHub, certificate, github, moto, service_account
+from postgres import Postgres
 
 POLICY = 'path "secret/data/team/*" { capabilities = ["create", "read", "update"] }'
 
@@ -135,11 +136,11 @@ def database(client: hvac.Client, postgres: Postgres) -> None:
     database.create_role(name="reader", db_name="main", creation_statements=statements, default_ttl="1h", max_ttl="2h")
     lent = database.generate_credentials(name="reader")
     user = (lent["data"]["username"], lent["data"]["password"])
-    check(postgres.lets_in(*user), "the user isn't let in")
+    check(postgres.accepts(*user), "the user isn't let in")
     check(client.sys.renew_lease(lease_id=lent["lease_id"], increment=5400)["lease_duration"] > 3600, "no renewal")
     check(client.sys.read_lease(lease_id=lent["lease_id"])["data"]["renewable"], "no lease")
     client.sys.revoke_lease(lease_id=lent["lease_id"])
-    check(not postgres.lets_in(*user), "the user is let in after the revocation")
+    check(not postgres.accepts(*user), "the user is let in after the revocation")
 
     postgres.run("postgres", "super", "CREATE ROLE app LOGIN")
     change = ["ALTER ROLE \"{{name}}\" PASSWORD '{{password}}'"]
@@ -147,8 +148,8 @@ def database(client: hvac.Client, postgres: Postgres) -> None:
     before = database.get_static_credentials(name="app")["data"]["password"]
     database.rotate_static_role_credentials(name="app")
     after = database.get_static_credentials(name="app")["data"]["password"]
-    check(before != after and postgres.lets_in("app", after), "the password isn't another one")
-    check(not postgres.lets_in("app", before), "the old password is good")
+    check(before != after and postgres.accepts("app", after), "the password isn't another one")
+    check(not postgres.accepts("app", before), "the old password is good")
 
 
 def aws(client: hvac.Client, address: str) -> None:
@@ -288,7 +289,7 @@ def main() -> None:
     with contextlib.ExitStack() as done:
         folder = Path(done.enter_context(tempfile.TemporaryDirectory()))
         github_address = github(folder, done)
-        postgres, aws_address = Postgres(done), moto(moto_server, done)
+        postgres, aws_address = Postgres(done, "postgres", PASSWORD), moto(moto_server, done)
         trusted = {"SSL_CERT_FILE": str(folder / "ca.pem")}
         (folder / "dev.hcl").write_text("unsafe_allow_api_audit_creation = true\n")
         server = done.enter_context(dev_server(binary, folder, f"-config={folder}/dev.hcl", **trusted))

@@ -1,4 +1,4 @@
-"""Other systems that the server talks to: PostgreSQL and moto as processes, GitHub as a stub over TLS, and the token of a
+"""Other systems that the server talks to: moto as a process, GitHub as a stub over TLS, and the token of a
 service account of Kubernetes. Each ends with the test.
 """
 
@@ -8,12 +8,9 @@ import datetime
 import http.server
 import ipaddress
 import json
-import os
-import shutil
 import socket
 import ssl
 import subprocess
-import tempfile
 import threading
 import time
 from pathlib import Path
@@ -22,15 +19,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, utils
 from cryptography.x509.oid import NameOID
+from launcher import free_ports
 
 WAIT_S = 30
 PASSWORD = "super"
-
-
-def free_port() -> int:
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return listener.getsockname()[1]
 
 
 def wait_for(port: int, process: subprocess.Popen) -> None:
@@ -42,52 +34,14 @@ def wait_for(port: int, process: subprocess.Popen) -> None:
     raise AssertionError(f"{process.args[0]} did not come up")
 
 
-def ended(process: subprocess.Popen, signal: int = 15) -> None:
-    process.send_signal(signal)
+def ended(process: subprocess.Popen) -> None:
+    process.terminate()
     process.wait(timeout=WAIT_S)
-
-
-class Postgres:
-    """A database, which refuses root: it is nobody's then."""
-
-    def __init__(self, done: contextlib.ExitStack):
-        self.programs = max(Path("/usr/lib/postgresql").glob("*/bin"))
-        folder = tempfile.mkdtemp(prefix="tenure-postgres-")
-        done.callback(shutil.rmtree, folder)
-        self.user = {}
-        if os.geteuid() == 0:
-            self.user = {"user": 65534, "group": 65534, "extra_groups": []}
-            os.chown(folder, 65534, 65534)
-        (Path(folder) / "password").write_text(PASSWORD)
-        options = {"cwd": folder, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL, **self.user}
-        made = "initdb -N --no-locale -E UTF8 -A scram-sha-256 -U postgres --pwfile password -D data".split()
-        subprocess.run([self.programs / made[0], *made[1:]], check=True, **options)
-        self.port = free_port()
-        # As the server is told it, with places for a name and a password.
-        self.address = f"postgresql://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{self.port}/postgres?sslmode=disable"
-        settings = f"-c listen_addresses=127.0.0.1 -c port={self.port} -c unix_socket_directories= -c fsync=off"
-        process = subprocess.Popen([self.programs / "postgres", "-D", "data", *settings.split()], **options)
-        # SIGINT ends it without waiting for its clients.
-        done.callback(ended, process, 2)
-        wait_for(self.port, process)
-        by = time.monotonic() + WAIT_S
-        while not self.lets_in("postgres", PASSWORD):
-            if time.monotonic() > by:
-                raise AssertionError("PostgreSQL lets nobody in")
-
-    def run(self, user: str, password: str, statement: str) -> subprocess.CompletedProcess:
-        address = f"postgresql://{user}@127.0.0.1:{self.port}/postgres"
-        env = dict(os.environ, PGPASSWORD=password)
-        command = [self.programs / "psql", "-qAt", "-c", statement, address]
-        return subprocess.run(command, env=env, capture_output=True, text=True, timeout=WAIT_S)
-
-    def lets_in(self, user: str, password: str) -> bool:
-        return self.run(user, password, "SELECT 1").stdout.strip() == "1"
 
 
 def moto(program: str, done: contextlib.ExitStack) -> str:
     """AWS, as moto plays it: its address. It takes any signature."""
-    port = free_port()
+    port = free_ports(1)[0]
     quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
     process = subprocess.Popen([program, "-H", "127.0.0.1", "-p", str(port)], **quiet)
     done.callback(ended, process)

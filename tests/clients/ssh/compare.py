@@ -14,12 +14,12 @@ import sys
 import tempfile
 import urllib.error
 import urllib.request
-from collections import Counter
 from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
 from typing import Any
 
+from comparison import compare, read_reasons
 from launcher import DevServer, dev_server
 
 Results = Iterator[tuple[str, Any]]
@@ -189,18 +189,13 @@ def main(tenure: str, vault: str) -> None:
         for name, kind in KEYS.items():
             subprocess.run(["ssh-keygen", "-q", "-N", "", "-f", home / name, "-t", *kind.split()], check=True)
         (ours, requests), (theirs, _) = run(tenure, home / "tenure", home), run(vault, home / "vault", home)
-    lines = Path(__file__).with_name("differs.txt").read_text().splitlines()
-    reasons = dict(line.split("  ", 1) for line in lines if not line.startswith("#"))
-    counts: Counter[str | None] = Counter()
-    for case in (case for case in theirs if ours.get(case) != theirs[case]):
-        pattern = next((pattern for pattern in reasons if re.search(pattern, case)), None)
-        counts[pattern] += 1
-        if pattern is None:
-            print(f"{case}\n  tenure: {json.dumps(ours.get(case))}\n  vault:  {json.dumps(theirs[case])}")
+
+    reasons = read_reasons(Path(__file__).with_name("differs.txt"))
+    result = compare(ours, theirs, reasons)
     for pattern, reason in reasons.items():
-        print(f"{counts[pattern]:4} {reason}")
-    print(f"{requests} requests in {len(theirs)} cases; {counts.total()} cases differ, {counts[None]} unexplained")
-    sys.exit(counts[None] > 0 or not all(counts[pattern] for pattern in reasons))
+        print(f"{result.counts[pattern]:4} {reason}")
+    print(f"{requests} requests in {len(theirs)} cases; {len(result.differing)} cases differ, {len(result.unexplained)} unexplained")
+    sys.exit(not result.passed)
 
 
 if __name__ == "__main__":

@@ -15,6 +15,8 @@ import others
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
+from launcher import free_ports
+from postgres import Postgres
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
@@ -42,8 +44,8 @@ def start(directory: Path, stack: contextlib.ExitStack) -> dict[str, object]:
 
 def start_databases(directory: Path, stack: contextlib.ExitStack) -> dict[str, str]:
     """Starts PostgreSQL and MariaDB, each with the user `app`, and returns their variables."""
-    postgres = others.Postgres(stack)
-    postgres.run("postgres", others.PASSWORD, "CREATE ROLE app LOGIN").check_returncode()
+    postgres = Postgres(stack, "postgres", others.PASSWORD)
+    postgres.query("CREATE ROLE app LOGIN")
     return {"postgres_url": postgres.address, "mysql_url": start_mariadb(directory, stack)}
 
 
@@ -78,7 +80,7 @@ def start_mariadb(directory: Path, stack: contextlib.ExitStack) -> str:
         "GRANT ALL ON *.* TO admin WITH GRANT OPTION;\n"
         "CREATE USER app;\n"
     )
-    port = others.free_port()
+    port = free_ports(1)[0]
     options += [f"--port={port}", "--bind-address=127.0.0.1", f"--socket={directory}/mariadb.sock"]
     command = ["/usr/sbin/mariadbd", *options, "--skip-name-resolve", f"--init-file={users}"]
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)

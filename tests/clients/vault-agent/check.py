@@ -8,8 +8,8 @@ import json
 import re
 from collections.abc import Iterator
 
-from launcher import check, running
-from program import Program, run_checks, wait_until
+from launcher import check, running, wait_for
+from program import Program, run_checks
 
 ROLE = "auth/approle/role/app"
 SECRET = "secret/data/app"
@@ -47,14 +47,14 @@ def running_agent(vault: Program) -> Iterator[str]:
     command = [vault.binary, "agent", f"-config={home}/agent.hcl"]
     with running(command, home / "agent.log", vault.environment, (home / "rendered").exists):
         expect_update(vault, "second")
-        wait_until("the sink has a token", (home / "token").exists)
+        wait_for("the sink has a token", (home / "token").exists)
         yield (home / "token").read_text()
 
 
 def expect_update(vault: Program, word: str) -> None:
     """Changes the secret, and waits for the agent to render it."""
     vault.server.call("POST", SECRET, {"data": {"word": word}})
-    wait_until(f"the agent renders {word!r}", lambda: (vault.home / "rendered").read_text() == word)
+    wait_for(f"the agent renders {word!r}", lambda: (vault.home / "rendered").read_text() == word)
 
 
 def the_agent_replaces_a_revoked_token(vault: Program) -> None:
@@ -62,7 +62,7 @@ def the_agent_replaces_a_revoked_token(vault: Program) -> None:
         vault.server.call("POST", "auth/token/revoke", {"token": token})
 
         expect_update(vault, "after the revocation")
-        wait_until("the sink has a new token", lambda: (vault.home / "token").read_text() != token)
+        wait_for("the sink has a new token", lambda: (vault.home / "token").read_text() != token)
 
 
 def the_agent_does_not_log_in_after_a_policy_denial(vault: Program) -> None:
@@ -70,7 +70,7 @@ def the_agent_does_not_log_in_after_a_policy_denial(vault: Program) -> None:
 
     with running_agent(vault) as token:
         vault.write_policy({SECRET: ["deny"]})
-        wait_until("four reads are denied", lambda: log.read_text().count("Code: 403") >= 4)
+        wait_for("four reads are denied", lambda: log.read_text().count("Code: 403") >= 4)
 
         vault.write_policy({SECRET: ["read"]})
         expect_update(vault, "after the denial")

@@ -3,78 +3,36 @@
 from __future__ import annotations
 
 import http.client
-import json
 import subprocess
-import sys
-import time
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "launcher"))
-from launcher import free_ports, spawn_node  # noqa: E402
-
-T = TypeVar("T")
+import launcher
+from launcher import CheckFailed, Response, T, check, free_ports, send, spawn_node
 
 # Upper bound for every wait. Debug builds on a busy machine are slow.
 TIMEOUT_SECONDS = 90
 
 
-class CheckFailed(Exception):
-    """A response or a state was not the expected one."""
-
-
-def check(condition: object, message: str) -> None:
-    """Raises CheckFailed with `message` unless `condition` is true."""
-    if not condition:
-        raise CheckFailed(message)
-
-
-def wait_for(what: str, attempt: Callable[[], T | None]) -> T:
-    """Calls `attempt` until it returns a true value, and returns that value."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    last_error = ""
-    while time.monotonic() < deadline:
-        try:
-            if result := attempt():
-                return result
-        except CheckFailed as error:
-            last_error = f": {error}"
-        time.sleep(0.1)
-    raise CheckFailed(f"timed out waiting for {what}{last_error}")
-
-
-@dataclass
-class Response:
-    """An HTTP response. Status 0 means that the connection failed."""
-
-    status: int
-    body: bytes
-
-    @property
-    def ok(self) -> bool:
-        return 200 <= self.status < 300
-
-    @property
-    def json(self) -> Any:
-        return json.loads(self.body) if self.body else None
-
-    def __str__(self) -> str:
-        return f"{self.status} {self.body[:400].decode(errors='replace')}"
+def wait_for(what: str, attempt: Callable[[], T | None], timeout: float = TIMEOUT_SECONDS) -> T:
+    """Returns the first true result of `attempt`. Retries after a failed check, such as that of `Node.call`."""
+    return launcher.wait_for(what, attempt, timeout, retry_on=(CheckFailed,))
 
 
 class Node:
     """One server. Its binary can change between starts; its directory and ports stay."""
 
-    def __init__(self, parent: Path, name: str) -> None:
+    def __init__(self, parent: Path, name: str, timeout: float = TIMEOUT_SECONDS, request_timeout: float = 30) -> None:
         self.name = name
+        self.timeout, self.request_timeout = timeout, request_timeout
         self.directory = parent / name
         self.directory.mkdir(parents=True)
         self.data = self.directory / "data"
         self.log = self.directory / "server.log"
         self.api_port, self.peer_port = free_ports(2)
-        self.token = ""
+        self.address = f"http://127.0.0.1:{self.api_port}"
+        self.token = self.unseal_key = ""
         self.join: list[Node] = []
         self.storage_config = ""
         self.extra_config = ""
@@ -96,12 +54,31 @@ class Node:
 
     def start(self, binary: Path) -> None:
         """Starts the server and waits until it responds."""
-        process = self.spawn(binary)
-        wait_for(
-            f"{self.name} to start",
-            lambda: process.poll() is not None or self.request("GET", "sys/seal-status").ok,
-        )
-        check(process.poll() is None, f"{self.name} exited:\n{self.log_tail()}")
+        self.spawn(binary)
+        self._wait_for_status("sys/seal-status", self.timeout)
+
+    def initialize(self) -> None:
+        """Initializes the node with one key share, and stores the share and the root token."""
+        keys = self.call("PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
+        self.unseal_key, self.token = keys["keys"][0], keys["root_token"]
+
+    def activate(self, timeout: float | None = None) -> None:
+        """Unseals a single node, and waits until it is active. The first call initializes it."""
+        if not self.unseal_key:
+            self.initialize()
+
+        self.call("PUT", "sys/unseal", {"key": self.unseal_key})
+        self._wait_for_status("sys/health", timeout or self.timeout)
+
+    def _wait_for_status(self, path: str, timeout: float) -> None:
+        def has_exited() -> bool:
+            return self.process is None or self.process.poll() is not None
+
+        try:
+            wait_for(f"200 from {path}", lambda: has_exited() or self.request("GET", path).status == 200, timeout)
+            check(not has_exited(), "the server exited")
+        except CheckFailed as error:
+            raise CheckFailed(f"{self.name}: {error}\n{self.log_tail()}") from None
 
     def stop(self, kill: bool = False) -> None:
         """Stops the server with SIGTERM, or with SIGKILL."""
@@ -110,39 +87,34 @@ class Node:
                 self.process.kill()
             else:
                 self.process.terminate()
-            self.process.wait(TIMEOUT_SECONDS)
+            self.process.wait(self.timeout)
             self.process = None
 
     def log_tail(self) -> str:
         return "\n".join(self.log.read_text(errors="replace").splitlines()[-15:])
 
-    def request(
-        self,
-        method: str,
-        path: str,
-        body: Any = None,
-        token: str | None = None,
-        headers: dict[str, str] | None = None,
+    def send(
+        self, method: str, path: str, body: Any = None, token: str | None = None, headers: Mapping[str, str] = {}
     ) -> Response:
         """Sends one request under /v1/, with this node's token unless `token` is given."""
-        all_headers = dict(headers or {})
         if token := self.token if token is None else token:
-            all_headers["X-Vault-Token"] = token
-        if body is not None and not isinstance(body, bytes):
-            body = json.dumps(body).encode()
-        connection = http.client.HTTPConnection("127.0.0.1", self.api_port, timeout=30)
+            headers = {**headers, "X-Vault-Token": token}
+        return send(self.address, method, path, body, headers, self.request_timeout)
+
+    def request(
+        self, method: str, path: str, body: Any = None, token: str | None = None, headers: Mapping[str, str] = {}
+    ) -> Response:
+        """Like `send`, but returns status 0 if the connection fails."""
         try:
-            connection.request(method, f"/v1/{path}", body, all_headers)
-            response = connection.getresponse()
-            return Response(response.status, response.read())
+            return self.send(method, path, body, token, headers)
         except (OSError, http.client.HTTPException) as error:
             return Response(0, str(error).encode())
-        finally:
-            connection.close()
 
-    def call(self, method: str, path: str, body: Any = None, token: str | None = None) -> Any:
+    def call(
+        self, method: str, path: str, body: Any = None, token: str | None = None, headers: Mapping[str, str] = {}
+    ) -> Any:
         """Sends a request that must succeed, and returns the JSON of the response."""
-        response = self.request(method, path, body, token)
+        response = self.request(method, path, body, token, headers)
         check(response.ok, f"{self.name}: {method} {path}: {response}")
         return response.json
 
@@ -150,11 +122,11 @@ class Node:
         """Runs a CLI command against this node, by default with the node's own binary."""
         return subprocess.run(
             [binary or self.binary, *arguments],
-            env={"TENURE_ADDR": f"http://127.0.0.1:{self.api_port}", "TENURE_TOKEN": self.token},
+            env={"TENURE_ADDR": self.address, "TENURE_TOKEN": self.token},
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=TIMEOUT_SECONDS,
+            timeout=self.timeout,
             check=False,
         )
 
@@ -163,6 +135,7 @@ class Node:
         wait_for(
             f"{self.name} to unseal",
             lambda: not self.call("PUT", "sys/unseal", {"key": key})["sealed"],
+            self.timeout,
         )
 
     def is_active(self) -> bool:
