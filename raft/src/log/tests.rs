@@ -343,3 +343,22 @@ impl LogStore {
         self.db().delete(keys::entry(index)).unwrap();
     }
 }
+
+#[tokio::test]
+async fn only_a_long_write_ahead_file_is_flushed_after_a_check() {
+    let dir = TempDir::new().unwrap();
+    let mut log = open(dir.path());
+    let rows_to_replay = |log: &LogStore| {
+        let rows = rocksdb::properties::NUM_ENTRIES_ACTIVE_MEM_TABLE;
+        log.db().property_int_value(rows).unwrap().unwrap()
+    };
+
+    append(&mut log, 1, 0..100).await;
+    log.shorten_replay().await.unwrap();
+    assert!(rows_to_replay(&log) >= 100);
+
+    append(&mut log, 1, 100..5_000).await;
+    log.shorten_replay().await.unwrap();
+    assert_eq!(rows_to_replay(&log), 0);
+    assert_eq!(terms_and_indexes(&mut log).await.len(), 5_000);
+}
