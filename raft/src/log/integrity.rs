@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use rocksdb::properties;
-use tenure_platform::blocking::spawn_blocking;
+use tenure_platform::{blocking::spawn_blocking, limit, reached};
 use tokio::sync::watch;
 
 use super::{Inner, LogReader, LogStore, sync::Job};
@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Replaying this many rows takes a few milliseconds. Fewer are not worth a flush, because every eighth
-/// one makes RocksDB rewrite the whole log.
+/// flush makes RocksDB rewrite the whole log.
 const REPLAYED_ROWS_MAX: u64 = 4_096;
 
 impl LogStore {
@@ -41,13 +41,14 @@ impl LogStore {
         .await
     }
 
-    /// Moves a long write-ahead file into a table. Each search for damage replays that file, and a quiet
+    /// Starts a flush of a long write-ahead file. Each search for damage replays that file, and a quiet
     /// node would add to it for months.
     pub(crate) async fn shorten_replay(&self) -> io::Result<()> {
         self.on_blocking_thread(|inner| {
             inner.with_db(|db| {
                 let rows = db.property_int_value(properties::NUM_ENTRIES_ACTIVE_MEM_TABLE)?;
-                if rows > Some(REPLAYED_ROWS_MAX) {
+                if rows > Some(limit!(REPLAYED_ROWS_MAX)) {
+                    reached("log flushed after a state check");
                     rocks::flush_log_unless_behind(db)?;
                 }
                 Ok::<_, rocksdb::Error>(())

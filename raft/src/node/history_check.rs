@@ -15,7 +15,7 @@ use super::{
 use crate::{
     damage::is_damage,
     database_dir,
-    limits::{CHECK_STEP_BYTES, CHECK_UNPACED_BYTES_MAX},
+    limits::{CHECK_DISK_FREE_BYTES, CHECK_STEP_BYTES, CHECK_UNPACED_BYTES_MAX},
     snapshot::{SnapshotDir, SnapshotScan},
     state_check::Verdict,
 };
@@ -31,8 +31,18 @@ impl Node {
             return Err(format!("it failed to check its Raft snapshot: {error}"));
         }
 
-        let checked = check_log(core).await;
-        checked.map_err(|error| format!("it failed to check its Raft log: {error}"))
+        if let Err(error) = check_log(core).await {
+            return Err(format!("it failed to check its Raft log: {error}"));
+        }
+
+        // A flush that runs out of space would stop the log's writes.
+        let has_space = self
+            .disk()
+            .is_some_and(|disk| disk.free >= CHECK_DISK_FREE_BYTES);
+        if has_space && let Err(error) = core.log.shorten_replay().await {
+            tracing::warn!(%error, "failed to flush the Raft log after a state check");
+        }
+        Ok(())
     }
 
     async fn check_snapshot(&self, core: &Core, scan: &StateScan) -> io::Result<()> {
@@ -99,9 +109,7 @@ async fn check_log(core: &Core) -> io::Result<()> {
     };
     timeout(REPAIR_TIMEOUT, repaired)
         .await
-        .map_err(|_| io::Error::other("it is damaged, and has not been repaired yet"))?;
-
-    core.log.shorten_replay().await
+        .map_err(|_| io::Error::other("it is damaged, and has not been repaired yet"))
 }
 
 /// Ends the alert for `repair`, which preceded `round`, if that was a manual check and has passed.

@@ -232,20 +232,19 @@ impl SearchTask {
             return false;
         }
 
-        let committed =
-            self.state
-                .commit(Instant::now() + STEP_TIMEOUT, |Context { view, .. }| {
-                    check_not_restored_again(view, search)?;
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        let committed = self.state.commit(deadline, |Context { view, .. }| {
+            check_not_restored_again(view, search)?;
 
-                    let stored = view.get::<OrphanSearches>(&())?;
-                    if stored.is_some_and(|row| row.value == *search) {
-                        return Ok(None);
-                    }
+            let stored = view.get::<OrphanSearches>(&())?;
+            if stored.is_some_and(|row| row.value == *search) {
+                return Ok(None);
+            }
 
-                    let mut txn = Txn::default();
-                    txn.insert_plain::<OrphanSearches>(&(), search)?;
-                    Ok(Some(txn))
-                });
+            let mut txn = Txn::default();
+            txn.insert_plain::<OrphanSearches>(&(), search)?;
+            Ok(Some(txn))
+        });
         let committed = committed.await.inspect_err(log_retry);
 
         if matches!(committed, Ok(true)) && search.pending.is_empty() {

@@ -249,7 +249,7 @@ impl State {
     }
 
     /// Runs `read` on a pinned state, in the root namespace. The keys are fetched after pinning, because
-    /// earlier ones might not decrypt that state.
+    /// keys fetched earlier might not decrypt that state.
     ///
     /// # Errors
     /// The node is sealed, or `read` fails.
@@ -269,15 +269,17 @@ impl State {
         &self,
         read: impl FnOnce(token::Context<'_>) -> Option<T>,
     ) -> Option<T> {
-        let pinned = self.pin_view(self.node.view().ok()?, 0).ok()?;
-        self.read(&pinned, |root| Ok(read(root))).ok()?
+        self.read(&self.try_pin()?, |root| Ok(read(root))).ok()?
     }
 
     /// Pins this node's state and then gets the keys for it, without waiting. Returns `None` if the
     /// node is sealed or its state is being replaced.
     pub fn try_pin_local(&self) -> Option<(Pinned, Arc<Unsealed>)> {
-        let pinned = self.pin_view(self.node.view().ok()?, 0).ok()?;
-        Some((pinned, self.keys.get()?))
+        Some((self.try_pin()?, self.keys.get()?))
+    }
+
+    fn try_pin(&self) -> Option<Pinned> {
+        self.pin_view(self.node.view().ok()?, 0).ok()
     }
 
     fn pin_view(&self, view: tenure_raft::view::View, confirmed_ms: u64) -> Result<Pinned, Error> {

@@ -22,6 +22,7 @@ const GROUPS: &[&[Limit]] = &[
     &[("APPLY_ENTRIES_MAX", 1..=3)],
     &[("UNAPPLIED_BYTES_MAX", 0..=0)],
     &[("CHECK_STEP_BYTES", 8_000..=32_000)],
+    &[("REPLAYED_ROWS_MAX", 1..=100)],
     &[("APPEND_BYTES_MAX", 1_000..=8_000)],
     &[("APPEND_WINDOW_REQUESTS", 2..=4)],
     &[("LOG_CACHE_BYTES_MAX", 1..=8_000)],

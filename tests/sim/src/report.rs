@@ -30,6 +30,7 @@ const PATHS: &[&str] = &[
     "leader elected by sealed nodes",
     "leader is leaving the voters",
     "leader replaced in a liveness run",
+    "log flushed after a state check",
     "log purged",
     "log rebased onto the state",
     "log retained for a follower's snapshot",

@@ -75,13 +75,25 @@ pub(super) fn flip_any(data: &Path, kind: FileKind, random: &mut Random) -> Test
     Ok(format!("byte {offset} of {size} in {}", path.display()))
 }
 
-/// Returns whether one of a process's compaction threads is running or waits for the disk.
-pub(super) fn is_compacting(pid: u32) -> bool {
+/// Returns one file of `/proc` for each of a process's compaction threads.
+fn compaction_threads(pid: u32, file: &str) -> Vec<String> {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let read = |thread: &fs::DirEntry, file| fs::read_to_string(thread.path().join(file));
 
     threads
-        .filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok())
-        .any(|stat| stat.contains("(rocksdb:low) ") && !stat.contains("(rocksdb:low) S "))
+        .filter(|thread| read(thread, "comm").is_ok_and(|name| name.trim() == "rocksdb:low"))
+        .filter_map(|thread| read(&thread, file).ok())
+        .collect()
+}
+
+/// Returns whether one of a process's compaction threads is running or waits for the disk.
+pub(super) fn is_compacting(pid: u32) -> bool {
+    compaction_threads(pid, "stat").iter().any(|stat| !stat.contains(") S "))
+}
+
+/// Returns the system calls in which a process's compaction threads wait.
+pub(super) fn compaction_calls(pid: u32) -> Vec<String> {
+    compaction_threads(pid, "syscall")
 }
 
 /// Returns whether a process has a table file open for writing.

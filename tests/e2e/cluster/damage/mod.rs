@@ -11,7 +11,7 @@ use tenure_tests::server_cluster::{
     ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, wait_until,
 };
 
-use self::files::{FileKind, flip, flip_any, is_compacting, is_writing_table};
+use self::files::{FileKind, compaction_calls, flip, flip_any, is_compacting, is_writing_table};
 use super::state_check::{ensure_withdrawn, expect_verdict, restart_suspect, verify};
 use crate::http_client::Http;
 use crate::operations::backup::{restore, save};
@@ -32,15 +32,16 @@ async fn damage_secrets(cluster: &mut ServerCluster, index: usize) -> TestResult
     // A running compaction may have read its tables already, and would replace them with an intact one.
     wait_until("no compaction runs", WAIT_TIMEOUT, async || {
         let process = node.process()?;
+        let idle_calls = compaction_calls(process.pid());
         ensure!(!is_compacting(process.pid()), "a compaction thread is busy");
 
         process.pause();
-        if !is_writing_table(process.pid()) {
+        if compaction_calls(process.pid()) == idle_calls && !is_writing_table(process.pid()) {
             return Ok(());
         }
 
         process.resume();
-        Err("a table is being written".into())
+        Err("a compaction or a flush has started".into())
     })
     .await?;
 

@@ -51,7 +51,7 @@ async fn revoke_and_log_in_again(load: &Load) -> Option<()> {
         load.wait(0..=spread_ms).await;
         let new = log_in(load, &role).await?;
 
-        // The end of the run looks both up again, after the cleanup.
+        // The end of the run looks both up again.
         load.wait(0..=500).await;
         load.look_up_token(world().any_node(), old).await;
         load.look_up_token(world().any_node(), &new).await;
