@@ -1,7 +1,7 @@
 // The forms and pages of a database's static roles, against PostgreSQL.
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
-import { commandIn, control, everythingIn, field, fill, MARKUP, see, submit, tab } from "./harness/browser";
+import { commandIn, control, everythingIn, field, fill, gone, MARKUP, see, submit, tab } from "./harness/browser";
 import { type Postgres, startPostgres } from "./harness/postgres";
 import { type Context, test } from "./harness/runner";
 import { until } from "./harness/servers";
@@ -149,6 +149,34 @@ test("static roles: a second user is added, and a rotation warns of the previous
     await control(page, "Edit").click();
     await field(page, "Rotation period").waitFor();
     assert.equal(await field(page, "Alternate username").count(), 0);
+  }),
+);
+
+test("static roles: the list names the served user, and its filter finds both users", {}, (t) =>
+  withDatabase(t, "serving", async () => {
+    const manual = { ...ADOPTED, disable_automated_rotation: true };
+    await t.cluster.write("serving/static-roles/one", { ...manual, username: "billing" });
+    await t.cluster.write("serving/static-roles/two", { ...manual, alternate_username: "report_b" });
+
+    const page = await t.admin("engines/serving/?tab=static-roles");
+    const row = (name: string) => page.getByRole("row").filter({ has: control(page, name) });
+    await see(page.getByRole("columnheader"), "Served user");
+    await see(row("one"), /^billing$/);
+    await see(row("two"), /^report$/);
+
+    await field(page, "Filter static roles").fill("report_b");
+    await gone(row("one"));
+    await see(row("two"), /^report$/);
+
+    await t.cluster.write("serving/rotate-role/two");
+    await page.reload();
+    await see(row("two"), /^report_b$/);
+    assert.equal(
+      await row("two")
+        .getByText(/^report$/)
+        .count(),
+      0,
+    );
   }),
 );
 

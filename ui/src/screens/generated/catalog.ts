@@ -39,7 +39,7 @@ export interface Collection {
   people?: "entities" | "aliases";
   /** Shows MFA methods by name, or adds the people whom an enforcement covers. */
   mfa?: "methods" | "enforcements";
-  /** Adds the rotation state of a static role. */
+  /** Adds the served user and the rotation state of a static role. */
   rotates?: boolean;
   /** Where items are created and updated, if not at `item`. False if they cannot be. */
   create?: string | false;
@@ -230,7 +230,7 @@ export const CATALOG: Record<string, Section[]> = {
       "db_name username alternate_username rotation_period rotation_schedule rotation_window disable_automated_rotation skip_import_rotation password",
       {
         title: "Static roles",
-        columns: "db_name username",
+        columns: "db_name",
         rotates: true,
         status: rotationStatus,
         itemTasks: [

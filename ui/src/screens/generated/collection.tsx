@@ -28,6 +28,7 @@ import { commandFor, label, plainText } from "./field-values";
 import { useIdentityRows } from "./identity-rows";
 import { OperationForm } from "./operation-form";
 import type { Operation } from "./openapi";
+import { servedUser, usersOf } from "./rotation";
 import { NextRotation } from "./rotation-view";
 import { slug, type TabContext } from "./tab-context";
 import { callOf, parametersOf, Result } from "./task";
@@ -123,6 +124,7 @@ export function ItemList(props: Props) {
       status(name)?.text,
       people.searchText?.(name),
       ...columns.map((column) => plainText(details?.[name]?.[column])),
+      ...(collection.rotates ? usersOf(details?.[name] ?? {}) : []),
     ].join(" "),
   );
   if (matches && !searched) setSearched(true);
@@ -133,7 +135,13 @@ export function ItemList(props: Props) {
     <Empty title="Nothing matches">
       <p>
         The filter covers only the columns of this list:{" "}
-        {[collection.noun, people.column?.title ?? [], plainColumns, collection.status ? "status" : []]
+        {[
+          collection.noun,
+          people.column?.title ?? [],
+          plainColumns,
+          collection.rotates ? "users" : [],
+          collection.status ? "status" : [],
+        ]
           .flat()
           .map(label)
           .join(", ")}
@@ -191,6 +199,12 @@ export function ItemList(props: Props) {
           optional: index > 0,
           cell: (name: string) => details && <Brief name={column} value={details[name]?.[column]} />,
         })),
+        expected &&
+          collection.rotates === true && {
+            title: "Served user",
+            optional: true,
+            cell: (name) => details?.[name] && servedUser(details[name]),
+          },
         expected &&
           collection.rotates === true && {
             title: "Next rotation",

@@ -5,6 +5,7 @@ import { Facts, Time } from "../../components/values";
 import { useNow } from "../../lib/hooks";
 import type { Data } from "./edits";
 import { plainText } from "./field-values";
+import { servedUser } from "./rotation";
 
 /** Schedules are in UTC, so the exact time is too. */
 function UtcTime({ value }: { value: unknown }) {
@@ -49,7 +50,7 @@ export function RotationCard({ role }: { role: Data }) {
       <Card flush title="Rotation">
         <Facts
           facts={[
-            ["Served user", plainText(role.current_username ?? role.username)],
+            ["Served user", servedUser(role)],
             role.rotation_overdue_since !== undefined && [
               "Overdue since",
               <UtcTime value={role.rotation_overdue_since} />,

@@ -1,6 +1,7 @@
 // The rotation state of a database's static role, and the rules of its form.
 import type { Status } from "./catalog";
 import type { Data } from "./edits";
+import { plainText } from "./field-values";
 
 /** The members of a read that report the rotation's state. The others are settings. */
 const STATE_KEYS = [
@@ -25,6 +26,16 @@ export function rotationStatus(role: Data): Status | undefined {
   if (role.rotation_overdue_since) return { text: "Overdue", tone: "danger" };
 
   return role.last_rotation_error ? { text: "Failed", tone: "warning" } : undefined;
+}
+
+/** Returns the user whose password `static-creds` returns. Only a role with two users has `current_username`. */
+export function servedUser(role: Data): string {
+  return plainText(role.current_username ?? role.username);
+}
+
+/** Returns the role's users, whether or not they are served. */
+export function usersOf(role: Data): string[] {
+  return [role.username, role.alternate_username].map(plainText).filter(Boolean);
 }
 
 export function withoutRotationState(role: Data): Data {
