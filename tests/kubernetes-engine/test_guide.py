@@ -5,54 +5,31 @@ import subprocess
 import unittest
 
 from api_server import collection
-from fixture import BINARY, GUIDE, LAB, NAMESPACED_KINDS, ROOT, WORK, Mount, kubernetes, shared_node
+from fixture import GUIDE, LAB, NAMESPACED_KINDS, ROOT, Mount, kubernetes, shared_node
 from fixture import token_of, wait_for_status
-from launcher import TIMEOUT_SECONDS, wait_for
+from launcher import wait_for
+from shell import Shell, script_of
 
 
 class Guide(unittest.TestCase):
     def setUp(self) -> None:
-        self.home = WORK / self.id()
-        (self.home / "programs").mkdir(parents=True)
-        (self.home / "programs/tenure").symlink_to(BINARY)
-        (self.home / "programs/kubectl").symlink_to(os.environ["TENURE_TEST_KUBECTL"])
-
-    def shell(self, script: str) -> subprocess.CompletedProcess[str]:
-        """Runs a script as an administrator of Tenure and Kubernetes."""
-        environment = {
-            "HOME": str(self.home),
-            "PATH": f"{self.home}/programs:/usr/bin:/bin",
-            "KUBECONFIG": str(kubernetes().kubeconfig),
-            "TENURE_ADDR": shared_node().address,
-            "TENURE_TOKEN": shared_node().token,
-        }
-        return subprocess.run(
-            ["bash", "-c", script],
-            cwd=self.home,
-            env=environment,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=TIMEOUT_SECONDS,
-            check=False,
-        )
+        self.shell = Shell(self.id(), shared_node())
 
     def test_the_commands_of_the_guide(self) -> None:
         api = kubernetes()
         leftover = {"name": "left-by-a-restore", "labels": {"tenure.dev/expires": "1"}}
         api.call("POST", collection("ServiceAccount", LAB), {"metadata": leftover})
 
-        script = subprocess.check_output([ROOT / "tests/docs/guides", "--script"], input=GUIDE, text=True)
-        done = self.shell(script)
+        done = self.shell.run(script_of(GUIDE))
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 
         get_pods = "kubectl --kubeconfig=job.yaml get pods"
-        wait_for("the revoked kubeconfig to be rejected", lambda: "Unauthorized" in self.shell(get_pods).stderr, 45)
-        self.assertEqual((self.home / "job.yaml").stat().st_mode & 0o077, 0)
+        wait_for("the revoked kubeconfig to be rejected", lambda: "Unauthorized" in self.shell.run(get_pods).stderr, 45)
+        self.assertEqual((self.shell.home / "job.yaml").stat().st_mode & 0o077, 0)
 
         # The cleanup command deletes only the objects of expired leases.
         self.assertEqual(api.find("tenure.dev/expires=1"), [])
-        self.assertEqual(api.list_pods((self.home / "kube-token").read_text(), "shop"), 200)
+        self.assertEqual(api.list_pods((self.shell.home / "kube-token").read_text(), "shop"), 200)
 
     def test_the_permissions_of_the_chart_are_sufficient(self) -> None:
         api = kubernetes()
