@@ -15,6 +15,14 @@ Response = tuple[int, Any]
 
 
 @dataclass
+class PlainText:
+    """A response body that is not JSON, with extra headers."""
+
+    text: str
+    headers: dict[str, str]
+
+
+@dataclass
 class Call:
     """A request from Tenure."""
 
@@ -36,6 +44,13 @@ class Call:
 Interceptor = Callable[[Call], Response | None]
 
 
+def encode(body: Any) -> tuple[dict[str, str], bytes]:
+    """Returns the headers and the content of a response with this body."""
+    if isinstance(body, PlainText):
+        return {"Content-Type": "text/plain; charset=utf-8"} | body.headers, body.text.encode()
+    return {"Content-Type": "application/json"}, json.dumps(body).encode()
+
+
 def start_proxy(api: ApiServer, intercept: Interceptor, cleanup: contextlib.ExitStack) -> str:
     """Starts a proxy with the API server's certificate, and returns its URL."""
 
@@ -47,9 +62,10 @@ def start_proxy(api: ApiServer, intercept: Interceptor, cleanup: contextlib.Exit
             if response is None:
                 return
 
-            content = json.dumps(response[1]).encode()
+            headers, content = encode(response[1])
             self.send_response_only(response[0])
-            self.send_header("Content-Type", "application/json")
+            for name, value in headers.items():
+                self.send_header(name, value)
             self.send_header("Content-Length", str(len(content)))
             self.end_headers()
             self.wfile.write(content)
