@@ -283,6 +283,29 @@ impl WorkLink {
         Ok(key.write(view, txn, &row, random)?)
     }
 
+    /// Moves the link to the work's new name. Returns false if there is no link.
+    pub fn move_to(
+        &self,
+        new: &Self,
+        view: &View<'_>,
+        txn: &mut Txn,
+        random: &mut dyn Random,
+    ) -> Result<bool, TokenError> {
+        let Some(row) = view.get::<Dedupes>(&self.0)? else {
+            return Ok(false);
+        };
+
+        if self != new {
+            let key = RequestKey {
+                hash: new.0,
+                fingerprint: row.value.fingerprint,
+            };
+            txn.delete::<Dedupes>(&self.0);
+            key.write(view, txn, &row.value, random)?;
+        }
+        Ok(true)
+    }
+
     /// Deletes the link, and returns its request.
     pub fn take(
         &self,

@@ -95,9 +95,9 @@ pub(crate) fn for_changes(
             )
         }));
 
-        let adoption = resource
-            .adopts_if
-            .filter(|(field, _)| change.after.contains_key(field));
+        let adoption = resource.adopts_if.filter(|(field, _)| {
+            change.after.contains_key(field) || change.secrets().next().is_some()
+        });
         let effect = match (&change.before, &change.object) {
             (None, _) => adoption.map(|(_, warning)| warning).or(resource.on_create),
             (_, None) if is_mount => {

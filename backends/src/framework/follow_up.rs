@@ -59,10 +59,13 @@ impl AfterCommit {
         true
     }
 
-    /// Returns the link for a follow-up that the active node resumes if it is interrupted.
+    /// Returns the link for a follow-up that the active node resumes if it is interrupted, unless
+    /// an earlier request has that link.
     pub fn work_link(&self, view: &View<'_>) -> Option<WorkLink> {
         match &self.follow_up {
-            Some(FollowUp::Rotate(rotation)) => Some(rotation.work_link(view)),
+            Some(FollowUp::Rotate(rotation)) if !rotation.inherits_link => {
+                Some(rotation.work_link(view))
+            }
             _ => None,
         }
     }
@@ -175,13 +178,15 @@ pub struct Rotation {
     pub call: DatabaseCall,
     /// Logins with the old and the new password, if only a login can show which is in effect.
     pub probes: Option<PasswordProbes>,
+    /// Whether this attempt has taken over an earlier attempt's link to its request.
+    pub inherits_link: bool,
     /// Identifies the idempotency record for the response, if the request has a request ID.
     pub request: Option<PendingRequest>,
 }
 
 impl Rotation {
     /// Returns the link to the request that started this rotation. The new password identifies the
-    /// rotation, because all its attempts set the same one.
+    /// rotation, so an attempt that replaces the password also moves the link.
     pub fn work_link(&self, view: &View<'_>) -> WorkLink {
         let password = match self.call.operation.statements() {
             Some(statements) => &statements.password,
@@ -189,10 +194,16 @@ impl Rotation {
         };
         let password = password.as_ref().map_or("", |password| password.expose());
 
-        let target = &self.target;
+        self.target.work_link(view, password)
+    }
+}
+
+impl RotationTarget {
+    /// Returns the link of the rotation that sets this password.
+    pub(crate) fn work_link(&self, view: &View<'_>, password: &str) -> WorkLink {
         let name = [
-            target.mount.as_bytes(),
-            target.name.as_bytes(),
+            self.mount.as_bytes(),
+            self.name.as_bytes(),
             b"/",
             password.as_bytes(),
         ];

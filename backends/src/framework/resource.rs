@@ -94,7 +94,7 @@ pub struct Resource {
     /// The side effect of creating the object.
     pub on_create: Option<&'static str>,
     /// A boolean field with which creating the object has no side effect, and the warning that
-    /// applies instead.
+    /// applies instead. Sending one of the object's secrets implies that field.
     pub adopts_if: Option<(&'static str, &'static str)>,
     /// The side effect of sending an existing object's secrets again.
     pub on_resend: &'static str,

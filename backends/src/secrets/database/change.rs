@@ -1,7 +1,11 @@
 //! The state of a password rotation, for a connection or a static role. The new password is
 //! committed before it is sent to the database, and the old one is stored until it is known which
-//! is in effect. An interruption therefore never loses the valid password, and a resumed rotation
-//! sets the same new password.
+//! is in effect.
+//!
+//! Tenure logs in with a connection's password, so it must never lose the valid one: a resumed rotation
+//! sets the same new password. A static role's new password is not served before the rotation has
+//! succeeded, so each attempt generates another one. A database with a password history would reject
+//! every repetition.
 
 use tenure_core::{
     request_error::RequestError,
@@ -76,6 +80,23 @@ impl PasswordChange {
 
         let new_password = Secret::new(attempt.new_password.clone());
         *change = Some(attempt);
+        Ok(new_password)
+    }
+
+    /// Like [`Self::begin`], but replaces the password of an earlier attempt. If none can be generated,
+    /// that password is sent again, because it may be the only way to a known one.
+    pub fn begin_with_new_password(
+        change: &mut Option<Self>,
+        now: UnixMillis,
+        generated: Result<Secret<String>, RequestError>,
+    ) -> Result<Secret<String>, RequestError> {
+        let replacement = generated.as_ref().ok().cloned();
+        let begun = Self::begin(change, now, || generated)?;
+
+        let new_password = replacement.unwrap_or(begun);
+        if let Some(attempt) = change {
+            attempt.new_password.clone_from(new_password.expose());
+        }
         Ok(new_password)
     }
 
@@ -233,8 +254,8 @@ mod tests {
         )
     }
 
-    /// A resumed rotation must not generate a new password, because the database may already have
-    /// the earlier one.
+    /// A resumed rotation of a connection must not generate a new password, because the database
+    /// may already have the earlier one.
     #[test]
     fn resumed_rotation_sets_same_password() {
         let (mut change, mut password) = (None, "old".to_owned());

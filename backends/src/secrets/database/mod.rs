@@ -101,6 +101,7 @@ const CONFIGURATION: Configuration = Configuration {
             holds_key: true,
             fixed: &["db_name", "username"],
             one_way: &["alternate_username"],
+            computed: &["skip_import_rotation"],
             references: &[("db_name", "config")],
             secrets: Some(&[("password", "skip_import_rotation")]),
             on_resend: "its password is replaced, unless Tenure has rotated it",

@@ -93,6 +93,7 @@ fn root_rotation(
         status_if_interrupted: RotationStatus::Unverified,
         call: DatabaseCall { server, operation },
         probes,
+        inherits_link: false,
         request: None,
     }
 }
@@ -205,7 +206,7 @@ pub(super) fn begin_due_rotation(
     };
 
     let connection = Connection::load(scope, &role.db_name)?;
-    let rotation = role.begin(scope, name, &connection, random)?;
+    let rotation = role.begin(scope, name, &connection, &mut txn, random)?;
     records::write(scope.context, record_id, &role, &mut txn, random)?;
     Ok(Some((txn, rotation)))
 }

@@ -73,8 +73,8 @@ pub(super) async fn no_admin_password_is_lost<D: TestDatabase>(scenario: &Scenar
     created.must_be(200).map(drop)
 }
 
-/// Fails if a retried rotation generates a new password instead of reusing the one that it already
-/// sent to the database.
+/// Fails if a retried rotation sends the same password again, which a database with a password history
+/// rejects.
 pub(super) async fn static_role_password_rotates_periodically<D: TestDatabase>(
     scenario: &Scenario,
 ) -> TestResult {
@@ -117,7 +117,7 @@ pub(super) async fn static_role_password_rotates_periodically<D: TestDatabase>(
             }
         })
         .await?;
-    // The next active node completes the rotation with the same password, and then continues
+    // The next active node completes the rotation with another password, and then continues
     // the schedule.
     let response = wait_until("the password is known", DB_TIMEOUT, async || {
         let response = http.request("GET", "db/static-creds/report", "").await?;
@@ -126,11 +126,12 @@ pub(super) async fn static_role_password_rotates_periodically<D: TestDatabase>(
         TestResult::Ok(response)
     })
     .await?;
-    ensure!(response == pending_password, "a different password was set");
+    ensure!(response != pending_password, "the same password was set again");
+    let completed_password = response;
     wait_until("the password is rotated again", DB_TIMEOUT, async || {
         let response = http.request("GET", "db/static-creds/report", "").await?;
         let response = response.must_be(200)?.text("/data/password")?;
-        ensure!(response != pending_password, "not yet");
+        ensure!(response != completed_password, "not yet");
         Ok(())
     })
     .await?;

@@ -1,9 +1,14 @@
 //! Takes over a user's current password without contacting the database.
 
-use tenure_core::request_error::RequestError;
+use tenure_core::{
+    policy::{Origin, Parameters, RequestParameters, Value},
+    request_error::RequestError,
+    token::{Context, ErrorKind, TokenError, allowed},
+};
 
-use super::StaticRole;
+use super::{FIELDS, StaticRole, users::creation};
 use crate::{
+    ParameterReader,
     limits::ADOPTED_PASSWORD_BYTES_MAX,
     request::Request,
     secrets::database::{connection::Connection, watch},
@@ -46,14 +51,7 @@ impl StaticRole {
         }
 
         if is_new {
-            if !self.skip_import_rotation {
-                let problem =
-                    "must be true if password is set; set both to adopt a password, or neither";
-                return Err(RequestError::argument(
-                    Self::FIELD.skip_import_rotation.name,
-                    problem,
-                ));
-            }
+            self.imply_adoption(request, name)?;
             self.check_connection(name, &Connection::load(request, &self.db_name)?)?;
         } else if !self.has_adopted_password() {
             return Ok(Some(IGNORED.to_owned()));
@@ -72,4 +70,58 @@ impl StaticRole {
             .ends_with(['\r', '\n'])
             .then(|| LINE_BREAK.to_owned()))
     }
+
+    /// Sets `skip_import_rotation` for a new role with a password, unless the request turns it off.
+    /// Terraform's provider sends that field only to Vault Enterprise.
+    fn imply_adoption(&mut self, request: &Request<'_>, name: &str) -> Result<(), RequestError> {
+        let field = Self::FIELD.skip_import_rotation;
+        if self.skip_import_rotation {
+            return Ok(());
+        }
+        if request.boolean(&field)? == Some(false) {
+            let problem = "must be true or omitted if password is set, which adopts that password";
+            return Err(RequestError::argument(field.name, problem));
+        }
+
+        authorize_adoption(request, name)?;
+        self.skip_import_rotation = true;
+        Ok(())
+    }
+}
+
+/// A request's body, whose parameters imply `skip_import_rotation`.
+struct ImpliedAdoption<'a>(&'a [u8]);
+
+impl RequestParameters for ImpliedAdoption<'_> {
+    fn parameters(&self) -> Parameters<'_> {
+        let reader = ParameterReader::new(FIELDS);
+        let mut parameters = reader.read(self.0).unwrap_or_else(Parameters::unreadable);
+
+        reader.add(
+            &StaticRole::FIELD.skip_import_rotation,
+            ("true", Value::Bool(true)),
+            Origin::Sent,
+            &mut parameters,
+        );
+        parameters
+    }
+}
+
+/// Fails unless the caller's policies would allow the request with `skip_import_rotation`.
+fn authorize_adoption(request: &Request<'_>, name: &str) -> Result<(), RequestError> {
+    let caller = request.caller.ok_or(TokenError::InvalidToken)?;
+    let context = Context {
+        parameters: &ImpliedAdoption(request.body()),
+        ..request.context
+    };
+
+    if allowed(context, caller, [creation(request, name)?])? == [true] {
+        return Ok(());
+    }
+
+    Err(RequestError::new(
+        ErrorKind::PermissionDenied,
+        "PERMISSION_DENIED",
+        "permission denied: password implies skip_import_rotation, which the policies do not allow",
+    ))
 }

@@ -4,6 +4,7 @@ use tenure_core::{
     cluster_version::is_at_least,
     random::Random,
     request_error::RequestError,
+    state::Txn,
     types::{ClusterVersion, UnixMillis},
 };
 
@@ -26,6 +27,7 @@ impl StaticRole {
         scope: &Scope<'_>,
         name: &str,
         connection: &Connection,
+        txn: &mut Txn,
         random: &mut dyn Random,
     ) -> Result<Rotation, RequestError> {
         // Check on every rotation, because the connection's allowed roles and user may have
@@ -37,17 +39,31 @@ impl StaticRole {
             self.pending_since_ms = now.get();
         }
 
-        let generate = || connection.new_password(scope, &self.password_policy, random);
-        let new_password = PasswordChange::begin(&mut self.change, now, generate)?;
+        let view = scope.context.view;
+        let target = RotationTarget {
+            mount: scope.mount.id,
+            is_root: false,
+            name: name.to_owned(),
+        };
+        let pending = self.change.as_ref().filter(|_| self.is_pending());
+        let earlier_link = pending.map(|change| target.work_link(view, &change.new_password));
+
+        let generated = connection.new_password(scope, &self.password_policy, random);
+        let new_password =
+            PasswordChange::begin_with_new_password(&mut self.change, now, generated)?;
+
+        // A retry of the request that started the rotation must not start another one.
+        let link = target.work_link(view, new_password.expose());
+        let inherits_link = match earlier_link {
+            Some(earlier) => earlier.move_to(&link, view, txn, random)?,
+            None => false,
+        };
+
         let templates_and_user = (&*self.rotation_statements, self.rotated_user());
         let statements = set_password(connection, templates_and_user, new_password)?;
 
         Ok(Rotation {
-            target: RotationTarget {
-                mount: scope.mount.id,
-                is_root: false,
-                name: name.to_owned(),
-            },
+            target,
             started_at: now,
             status_if_interrupted: self.status(now),
             call: DatabaseCall {
@@ -56,6 +72,7 @@ impl StaticRole {
             },
             // No login probes, because the user may not be allowed to log in from this host.
             probes: None,
+            inherits_link,
             request: None,
         })
     }
@@ -87,8 +104,7 @@ impl StaticRole {
             self.last_error.clear();
         }
 
-        // The database may have rejected this particular password, so the next attempt generates a
-        // new one.
+        // Without a new password, the rotation no longer counts as pending.
         if let Some(change) = self.change.as_mut().filter(|_| is_rejected) {
             change.new_password.clear();
         }

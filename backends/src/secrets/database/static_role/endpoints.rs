@@ -28,6 +28,8 @@ pub const READ_FIELDS: &[Field] = &[unsupported::READ_SNAPSHOT];
 
 const MAY_BE_REPLACED: &str = "A rotation has not completed, so the database may already reject \
     this password. Read it again shortly.";
+const NO_PASSWORD_YET: &str = "The role has no password yet, because its first rotation has not \
+    succeeded. Tenure retries it. Read the role for the last error.";
 const ROTATES_NOW: &str = "A rotation is due, so the password changes now.";
 
 pub fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
@@ -119,6 +121,10 @@ pub fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     warnings.extend(role.short_period_warning());
     if !had_period && !was_due && role.needs_rotation(request.context.now) {
         warnings.push(ROTATES_NOW.to_owned());
+    }
+
+    if !is_new && role.password.is_empty() {
+        warnings.push(NO_PASSWORD_YET.to_owned());
     }
 
     if is_new && !role.is_adopted {
@@ -239,7 +245,13 @@ fn start_rotation(
     };
     request.call_database(login)?.check().map_err(with_status)?;
 
-    let rotation = role.begin(&request.scope, name, &connection, request.random);
+    let rotation = role.begin(
+        &request.scope,
+        name,
+        &connection,
+        &mut request.txn,
+        request.random,
+    );
     let rotation = rotation.map_err(with_status)?;
     request.follow_up(FollowUp::Rotate(Box::new(rotation)));
     Ok(())

@@ -62,7 +62,7 @@ record! {
         #[prost(bool, tag = 11)]
         disable_automated_rotation: bool = Bool.since(ClusterVersion::V9), omit_if_empty();
         /// Whether a new role adopts the user's current password instead of rotating it. Requires
-        /// `password`, and has no effect on an existing role.
+        /// `password`, which implies it. It has no effect on an existing role.
         #[prost(bool, tag = 12)]
         skip_import_rotation: bool = Bool.since(ClusterVersion::V9), omit_if_empty();
         /// Statements that set the password, with the placeholders {{name}} and {{password}}.
@@ -76,7 +76,7 @@ record! {
             Map.named("credential_config"), parse(parse_policy), show(show_policy), omit_if_empty();
     }
     inputs {
-        /// The user's current password, for `skip_import_rotation`. It is not verified. It can be
+        /// The user's current password, which a new role adopts. It is not verified. It can be
         /// corrected until Tenure first rotates it, and is ignored afterwards.
         password = Text.secret().write_only().ignored_if_empty().since(ClusterVersion::V9);
         /// Type of credential. Only "password" is supported.

@@ -158,18 +158,9 @@ fn sets_rotated_password(statement: &str) -> bool {
 /// must not give access to another user.
 pub(super) fn authorize_second_user(request: &Request<'_>, name: &str) -> Result<(), RequestError> {
     let caller = request.caller.ok_or(TokenError::InvalidToken)?;
-    let path = Path::parse(&format!(
-        "{}/static-roles/{name}",
-        request.mount.path.as_str()
-    ));
-    let action = UseSecrets {
-        path: path.map_err(|error| RequestError::argument("path", error))?,
-        operation: Operation::Create,
-        root_protected: false,
-    };
 
     // The update has passed the parameter constraints of the same rule.
-    if may_be_allowed(request.context, caller, [action])? {
+    if may_be_allowed(request.context, caller, [creation(request, name)?])? {
         return Ok(());
     }
 
@@ -178,4 +169,15 @@ pub(super) fn authorize_second_user(request: &Request<'_>, name: &str) -> Result
         "PERMISSION_DENIED",
         "permission denied: adding alternate_username requires the create capability on the role",
     ))
+}
+
+/// Returns the action of creating a role in the request's mount.
+pub(super) fn creation(request: &Request<'_>, name: &str) -> Result<UseSecrets, RequestError> {
+    let path = format!("{}/static-roles/{name}", request.mount.path.as_str());
+
+    Ok(UseSecrets {
+        path: Path::parse(&path).map_err(|error| RequestError::argument("path", error))?,
+        operation: Operation::Create,
+        root_protected: false,
+    })
 }

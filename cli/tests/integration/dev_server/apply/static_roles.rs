@@ -76,18 +76,13 @@ fn an_invalid_schedule_fails_the_plan() {
 }
 
 #[test]
-fn a_password_without_adoption_fails_the_plan() {
+fn a_password_implies_adoption() {
     let server = DevServer::start_empty();
-    server.write(
-        "config/main.hcl",
-        &config(MANUAL).replace("skip_import_rotation", "#"),
-    );
+    let config = config(MANUAL).replace("skip_import_rotation", "#");
 
-    server.assert_fails(
-        "tenure plan config",
-        1,
-        "skip_import_rotation: must be true",
-    );
+    assert_contains(&server.plan("", &config), &["its password is not verified"]);
+
+    server.apply("", &config);
 }
 
 #[test]

@@ -72,7 +72,7 @@ async fn a_password_survives_a_partly_applied_statement(db: &mut Fixture) -> Tes
         '{{name}}'@'10.%' IDENTIFIED BY '{{password}}'";
     let written = write_static_role(db, "half", statement).await?;
     expect_error(written, "ALTER USER failed")?;
-    // The role keeps the new password for the next attempt.
+    // The role stays, so that the next attempt can set a known password.
     expect_error(db.get("static-creds/half").await?, "in progress")
 }
 
@@ -132,4 +132,38 @@ async fn root_rotation_changes_the_account_in_use(db: &mut Fixture) -> TestResul
     let has_both_methods = account.contains("OR unix_socket");
     ensure!(has_both_methods || !db.database.is_mariadb(), "{account}");
     db.revoke_leaving(&user, "").await
+}
+
+/// The connection breaks after the database has set the password, so it is in the user's history.
+#[test]
+#[ignore = "system: other programs"]
+fn an_interrupted_rotation_completes_with_a_password_history() {
+    crate::run(async |scenario| {
+        let mut db = Fixture::start(scenario).await?;
+        let mut set = "ALTER USER '{{name}}' IDENTIFIED BY '{{password}}'".to_owned();
+        if db.database.is_mariadb() {
+            // MariaDB's history needs a plugin from another package, so a unique key imitates it.
+            db.database.sql("CREATE TABLE shop.history (secret VARCHAR(64) UNIQUE)")?;
+            set.insert_str(0, "INSERT INTO shop.history VALUES ('{{password}}'); ");
+        } else {
+            db.database.sql("SET GLOBAL password_history = 5")?;
+        }
+
+        db.database.sql("CREATE USER report IDENTIFIED BY 'first'")?;
+        write_static_role(&mut db, "report", &set).await?.must_be(204)?;
+        let served = expect_rotated(&mut db, "report").await?;
+
+        let interrupted = format!("{set}; KILL CONNECTION CONNECTION_ID()");
+        write_static_role(&mut db, "report", &interrupted).await?.must_be(204)?;
+        db.post("rotate-role/report", json!({})).await?.must_be(503)?;
+        db.expect_login("report", &served, false)?;
+
+        write_static_role(&mut db, "report", &set).await?.must_be(204)?;
+        wait_until("the served password works", DB_TIMEOUT, async || {
+            expect_rotated(&mut db, "report").await
+        })
+        .await?;
+
+        Ok(())
+    });
 }

@@ -32,6 +32,47 @@ fn adoption_serves_the_password_without_contacting_the_database() {
 }
 
 #[test]
+fn a_password_implies_adoption() {
+    let mut role = Fixture::empty();
+
+    role.write(json!({"password": "canary", "rotation_period": "1h"}))
+        .unwrap();
+
+    assert_eq!(role.credentials()["password"], "canary");
+    assert_eq!(role.read()["skip_import_rotation"], true);
+}
+
+#[test]
+fn a_policy_that_forbids_adoption_also_forbids_an_implied_one() {
+    for (constraint, is_allowed) in [
+        ("denied_parameters = { skip_import_rotation = [] }", false),
+        (
+            "denied_parameters = { skip_import_rotation = [true] }",
+            false,
+        ),
+        (
+            r#"allowed_parameters = { skip_import_rotation = [false], "*" = [] }"#,
+            false,
+        ),
+        (
+            "allowed_parameters = { db_name = [], username = [], password = [], rotation_period = [] }",
+            false,
+        ),
+        (r#"required_parameters = ["password"]"#, true),
+    ] {
+        let Fixture { mut cluster, .. } = Fixture::empty();
+        let rule = format!("capabilities = [\"create\"]\n{constraint}");
+        cluster.write_policy("maker", &format!("path \"{ROLE}\" {{ {rule} }}"));
+        let token = cluster.child();
+
+        let body = br#"{"db_name":"pg","username":"blue","password":"x","rotation_period":"1h"}"#;
+        let result = cluster.request_as(&token, ROLE, TestRequest::Write(body));
+
+        assert_eq!(result.is_ok(), is_allowed, "{constraint}");
+    }
+}
+
+#[test]
 fn an_invalid_adoption_creates_nothing() {
     for (field, value, expected) in [
         ("password", json!(""), "password: is required"),

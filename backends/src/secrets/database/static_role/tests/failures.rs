@@ -1,9 +1,15 @@
 //! What callers and operators learn about a rotation that fails.
 
-use tenure_core::{state::View, token::Plan};
+use tenure_core::{
+    barrier::TokenHash,
+    dedupe::{PendingRequest, RequestKey, SavedResponse},
+    state::{Txn, View},
+    token::Plan,
+    types::Secret,
+};
 
 use super::*;
-use crate::{database::DatabaseOutcome, record_rotation_error};
+use crate::{database::DatabaseOutcome, follow_up::Rotation, record_rotation_error};
 
 fn hourly() -> Fixture {
     Fixture::rotated(json!({"rotation_period": "1h"}))
@@ -107,6 +113,57 @@ fn a_password_that_may_be_replaced_has_no_ttl_left() {
     role.rotate(RotationOutcome::Changed);
     assert_eq!(role.credentials()["ttl"], HOUR);
     assert_eq!(role.credential_warnings(), [""; 0]);
+}
+
+#[test]
+fn each_attempt_has_another_password_and_the_last_one_is_served() {
+    let mut role = hourly();
+    role.rotate(RotationOutcome::Pending);
+
+    let mut passwords = Vec::new();
+    for outcome in [
+        RotationOutcome::NotApplied,
+        RotationOutcome::Pending,
+        RotationOutcome::Changed,
+    ] {
+        role.wait(10 * MINUTE);
+        assert_eq!(role.read()["rotation_pending"], true);
+
+        let rotation = begin(&mut role.cluster, &role.target);
+        let statements = rotation.call.operation.statements().unwrap();
+        let password = statements.password.as_ref().unwrap().expose().clone();
+        assert!(!passwords.contains(&password), "{outcome:?}");
+        passwords.push(password);
+        role.finish(outcome);
+    }
+
+    assert_eq!(role.credentials()["password"], passwords[2]);
+}
+
+#[test]
+fn a_pending_rotation_completes_without_its_password_policy() {
+    let mut role = hourly();
+    role.rotate(RotationOutcome::Pending);
+    let missing = json!({"credential_config": {"password_policy": "missing"}});
+    role.write(missing).unwrap();
+    role.wait(ATTEMPT);
+
+    role.rotate_due(RotationOutcome::Changed);
+
+    assert_eq!(role.credentials()["ttl"], HOUR);
+    let error = role.request_rotation().err().unwrap().to_string();
+    assert!(error.contains("no such policy"), "{error}");
+}
+
+#[test]
+fn repeating_an_interrupted_creation_warns_that_the_role_has_no_password() {
+    let mut role = Fixture::empty();
+    role.write(json!({"rotation_period": "1h"})).unwrap();
+    role.finish(RotationOutcome::Pending);
+
+    let warnings = role.write(json!({})).unwrap().warnings;
+
+    assert!(warnings[0].contains("no password yet"), "{warnings:?}");
 }
 
 #[test]
@@ -228,21 +285,44 @@ fn below_cluster_version_9_a_failure_is_reported_but_not_stored() {
 #[test]
 fn only_attempts_of_one_rotation_share_the_link_to_its_request() {
     let mut role = hourly();
-    let mut links = Vec::new();
+    role.wait(HOUR);
+    let first = begin(&mut role.cluster, &role.target);
+    store_link(&mut role, &first);
+    role.finish(RotationOutcome::Pending);
 
-    for outcome in [
-        RotationOutcome::Pending,
-        RotationOutcome::Changed,
-        RotationOutcome::Changed,
+    for (seconds, outcome, is_linked) in [
+        (ATTEMPT, RotationOutcome::Pending, true),
+        (ATTEMPT, RotationOutcome::Changed, true),
+        (HOUR, RotationOutcome::Changed, false),
     ] {
-        role.wait(HOUR);
+        role.wait(seconds);
         let rotation = begin(&mut role.cluster, &role.target);
         role.finish(outcome);
 
         let view = View::root(&role.cluster.store, &role.cluster.barrier);
-        links.push(rotation.work_link(&view));
+        let request = rotation.work_link(&view).take(&view, &mut Txn::default());
+        assert_eq!(request.unwrap().is_some(), is_linked, "{outcome:?}");
+        assert_eq!(rotation.inherits_link, is_linked);
     }
+}
 
-    assert_eq!(links[0], links[1]);
-    assert_ne!(links[1], links[2]);
+/// Links a rotation to a request, as the server does if the request has an ID.
+fn store_link(role: &mut Fixture, rotation: &Rotation) {
+    let stored = role.cluster.commit(|context, random| {
+        let (view, now) = (context.view, context.now);
+        let caller = TokenHash::from_slice(&[0; TokenHash::BYTES]).unwrap();
+        let key = RequestKey::new(view, &caller, "once", "rotate", b"").unwrap();
+        let response = SavedResponse {
+            bytes: Secret::new(Vec::new()),
+            wrapped: false,
+        };
+
+        let mut txn = Txn::default();
+        let request = PendingRequest::new(key, response, now);
+        let link = rotation.work_link(view);
+        link.store(view, &mut txn, &request, now, random)?;
+        Ok::<_, RequestError>(Plan { txn, response: () })
+    });
+
+    stored.unwrap();
 }

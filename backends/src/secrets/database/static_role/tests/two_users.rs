@@ -62,7 +62,7 @@ fn no_failed_attempt_changes_the_served_credential() {
 }
 
 #[test]
-fn an_interrupted_rotation_is_resumed_with_the_same_user_and_password() {
+fn an_interrupted_rotation_is_resumed_with_the_same_user() {
     let mut role = alternating();
     role.wait(HOUR);
     let first = start(&mut role);
@@ -73,7 +73,7 @@ fn an_interrupted_rotation_is_resumed_with_the_same_user_and_password() {
 
     role.wait(ATTEMPT);
 
-    assert_eq!(start(&mut role), first);
+    assert_eq!(start(&mut role)[0], first[0]);
 }
 
 #[test]
