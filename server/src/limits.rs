@@ -290,6 +290,10 @@ pub const KUBERNETES_ISSUE_BEGIN_MS_MAX: u64 = 10_000;
 /// Timeout for deleting the Kubernetes objects of one lease. Each of its three objects can use up
 /// the timeout of a request.
 pub const KUBERNETES_DELETE_MS_MAX: u64 = 60_000;
+/// For how long an operation repeats requests that Kubernetes throttles.
+pub const KUBERNETES_THROTTLED_MS_MAX: u64 = 10_000;
+/// The shortest delay before such a request is repeated.
+pub const KUBERNETES_RETRY_MS_MIN: u64 = 1_000;
 /// Number of Kubernetes credentials revoked concurrently per mount.
 pub const KUBERNETES_CONCURRENT_REVOCATIONS: usize = 8;
 /// Number of credentials revoked in one batch per connection.
@@ -353,6 +357,10 @@ pub const SEAL_REQUEST_RETRIES_MAX: u32 = 3;
 pub const SEAL_RETRY_AFTER_MS_MAX: u64 = 300_000;
 /// The longest time for which a cloud seal caches an access token.
 pub const SEAL_TOKEN_AGE_MS_MAX: u64 = 86_400_000;
+/// How long the read of a configured secret waits for a process to open its pipe for writing.
+pub const SECRET_PIPE_OPEN_MS_MAX: u64 = 5_000;
+/// How long that process can take to write the secret and close the pipe. It may prompt for a PIN.
+pub const SECRET_PIPE_WRITE_MS_MAX: u64 = 120_000;
 /// Initial backoff after auto-unseal fails.
 pub const SEAL_RETRY_MS_MIN: u64 = 250;
 /// Maximum backoff after auto-unseal fails.

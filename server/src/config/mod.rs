@@ -19,6 +19,7 @@ mod read;
 mod registration;
 mod seal;
 mod seal_variables;
+mod secret_file;
 mod self_init;
 mod settings;
 mod snapshots;
@@ -52,6 +53,7 @@ pub use initialize::{EvalType, Expression, InitializeRequest, InitializeStanza, 
 pub use listener::{Listener, UnauthenticatedAccess};
 pub use registration::PodRegistration;
 pub use seal::{KeySource, SealStanza, SealStanzas, StaticSeal, TransitSeal};
+pub(crate) use secret_file::stop_waiting_for_pipes;
 pub use self_init::{ClaimLocation, ConfigurationFiles, RecoveryRecipients, SelfInitConfig};
 pub use settings::{Config, TelemetryConfig};
 pub use snapshots::{S3Storage, SnapshotSchedule, SnapshotStorage};

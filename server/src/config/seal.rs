@@ -1,27 +1,24 @@
 //! The `seal` stanza, which selects the auto-unseal provider. Without one, nodes are unsealed with
 //! key shares. Secrets in the stanza are read on demand and never printed.
 
-use std::{fmt, os::unix::fs::PermissionsExt as _, path::PathBuf};
+use std::{fmt, path::PathBuf};
 
 use tenure_core::types::{Secret, text};
 use tenure_edge::config::keys::KeyTable;
 use tenure_edge::config::{
     ApiUrl, ConfigError, Environment, Origin, Section, Value, as_bool, as_string,
 };
-use tenure_edge::limits::FILE_BYTES_MAX;
 use zeroize::Zeroizing;
 
 use super::{
     aws_seal,
     aws_seal::AwsKmsSeal,
     cloud_seal::{self, AzureKeyVaultSeal, GcpKmsSeal},
-    keys, seal_variables,
+    keys, seal_variables, secret_file,
 };
 
 /// The key size of `seal "static"`.
 const KEY_BYTES: usize = 32;
-const UNSUPPORTED_TYPE: &str =
-    "only the seals static, transit, awskms, gcpckms and azurekeyvault are supported";
 
 /// The `seal` stanzas of a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -135,22 +132,7 @@ impl KeySource {
                 Ok(text) => Ok(Zeroizing::new(text.into_bytes())),
                 Err(_) => Err(format!("environment variable {name} is not set")),
             },
-            Self::File(path) => {
-                let read_error =
-                    |error: std::io::Error| format!("failed to read {}: {error}", path.display());
-                let file = std::fs::metadata(path).map_err(read_error)?;
-                if file.permissions().mode() & 0o077 != 0 {
-                    tracing::warn!(path = %path.display(), "the key file is accessible to users other than its owner");
-                }
-                if file.len() > FILE_BYTES_MAX {
-                    return Err(format!(
-                        "{}: the file is too large to be a key",
-                        path.display()
-                    ));
-                }
-
-                std::fs::read(path).map(Zeroizing::new).map_err(read_error)
-            }
+            Self::File(path) => secret_file::read(path),
         }
     }
 
@@ -173,6 +155,10 @@ impl KeySource {
     /// Fails if it cannot be read or is not a valid key. The message never includes the secret.
     pub fn key(&self) -> Result<Secret<[u8; KEY_BYTES]>, String> {
         let bytes = self.bytes()?;
+        if bytes.is_empty() {
+            return Err(format!("{self:?} is empty"));
+        }
+
         let decoded = || {
             let text = text::join_lines(text::from_utf8(&bytes).ok()?);
             let decoded = hex::decode(text.as_bytes())
@@ -200,7 +186,8 @@ pub(super) fn read(
     let mut stanzas = SealStanzas::default();
     let mut missing_new_seal_error = None;
     for (kind, section) in sections {
-        let table = key_table(&kind).ok_or_else(|| section.error("type", UNSUPPORTED_TYPE))?;
+        let table =
+            key_table(&kind).ok_or_else(|| section.error("type", unsupported_type(&kind)))?;
         let mut section = section.with_table(table);
         let is_disabled = section.flag("disabled")?;
 
@@ -251,7 +238,7 @@ pub(super) fn select(
         key: "seal".to_owned(),
         problem,
     };
-    let table = key_table(&kind).ok_or_else(|| error(UNSUPPORTED_TYPE.to_owned()))?;
+    let table = key_table(&kind).ok_or_else(|| error(unsupported_type(&kind)))?;
 
     match stanzas.enabled.as_ref().map(SealStanza::kind) {
         Some(configured) if configured != kind => {
@@ -270,6 +257,17 @@ pub(super) fn select(
     }
 
     Ok(())
+}
+
+fn unsupported_type(kind: &str) -> String {
+    let advice = match kind {
+        "pkcs11" => "; to unseal with a TPM or an HSM, see docs/operations/tpm-and-hsm.md",
+        _ => "",
+    };
+
+    format!(
+        "only the seals static, transit, awskms, gcpckms and azurekeyvault are supported{advice}"
+    )
 }
 
 fn key_table(kind: &str) -> Option<&'static KeyTable> {

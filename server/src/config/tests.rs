@@ -254,6 +254,7 @@ fn invalid_input_is_rejected_with_key_and_line() {
             top("seal \"pkcs11\" { }"),
             "only the seals static, transit, awskms",
         ),
+        (top("seal \"pkcs11\" { }"), "docs/operations/tpm-and-hsm.md"),
         (top("seal \"awskms\" { }"), "kms_key_id: is required"),
         (
             top("seal \"awskms\" {\n kms_key_id = \"k\"\n access_key = \"a\"\n}"),

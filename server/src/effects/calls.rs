@@ -8,8 +8,8 @@ use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
 use super::{
-    api_queries, credentials::commit, google_identity, https, kubernetes_api, registry::Drivers,
-    service_account,
+    api_queries, credentials::commit, google_identity, https, kubernetes, kubernetes_api,
+    registry::Drivers, service_account,
 };
 use crate::{error::Error, state::State};
 
@@ -43,6 +43,7 @@ pub async fn execute(
         ExternalCall::SlowPlan => ExternalResult::SlowPlanAllowed,
         ExternalCall::Http(call) => ExternalResult::Http(match call.mode {
             HttpMode::Document(options) => drivers.documents.get(call, options, deadline).await,
+            HttpMode::Kubernetes => kubernetes::send_for_handler(call, deadline).await,
             _ => https::send(call, deadline).await,
         }),
         ExternalCall::ApiQueries(queries) => {

@@ -1,5 +1,5 @@
 //! Executes the HTTP requests that backends make to external systems, by the rules of each
-//! [`HttpMode`]. `documents.rs` adds the cache for documents.
+//! [`HttpMode`]. `documents.rs` adds the cache for documents, and `kubernetes/` sends that engine's requests.
 
 use std::{io::Read, time::Duration};
 
@@ -28,7 +28,7 @@ impl Failure {
     fn allows_retry(&self, mode: HttpMode) -> bool {
         match mode {
             HttpMode::Repeatable => true,
-            HttpMode::AtMostOnce => !self.was_sent,
+            HttpMode::AtMostOnce | HttpMode::Kubernetes => !self.was_sent,
             HttpMode::Download(_) => self.error.is_outage,
             // The cache decides when a document is fetched again.
             HttpMode::Document(_) => false,
@@ -81,7 +81,7 @@ async fn send_with_retries(
     }
 }
 
-fn log_failure(call: &OutboundCall, error: HttpError) -> HttpError {
+pub(super) fn log_failure(call: &OutboundCall, error: HttpError) -> HttpError {
     let problem = error.problem.as_str();
     match call.mode {
         HttpMode::Download(download) => {
@@ -99,6 +99,7 @@ pub(super) async fn attempt(
 ) -> Result<HttpResponse, Failure> {
     let (policy, delivery) = match call.mode {
         HttpMode::Repeatable => (EgressPolicy::HttpsOnly, Delivery::Repeatable),
+        HttpMode::Kubernetes => (EgressPolicy::HttpsOnly, Delivery::AtMostOnce),
         HttpMode::AtMostOnce => (EgressPolicy::AllowHttp, Delivery::AtMostOnce),
         HttpMode::Download(_) | HttpMode::Document(_) => {
             (EgressPolicy::AllowHttp, Delivery::Repeatable)

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{RunError, client_listener::RunningListener, reload::Reloader};
 use crate::{
-    config::{Config, ConfigSources},
+    config::{Config, ConfigSources, stop_waiting_for_pipes},
     instance::Instance,
 };
 
@@ -103,5 +103,6 @@ async fn until_stopped(
         }
     };
     systemd::notify_stopping();
+    stop_waiting_for_pipes();
     result
 }

@@ -5,6 +5,7 @@
 //! |---|---|---|---|---|---|
 //! | `Repeatable` | rejected | any failure | 408, 429 or 5xx | as is | any node |
 //! | `AtMostOnce` | allowed | a failure to connect | never | decompressed | the active node |
+//! | `Kubernetes` | rejected | 429, a failure to connect, or any failure of a GET | never | as is | any node for a GET, else the active node |
 //! | `Download` | allowed | an outage | not 200 | as is | any node |
 //! | `Document` | allowed | nothing | not 200 | decompressed | the active node |
 
@@ -32,6 +33,8 @@ pub enum HttpMode {
     /// A request that must not be repeated, such as one that redeems a code. Runs only on the active
     /// node, because a standby's result is lost when it forwards the call.
     AtMostOnce,
+    /// A request of the Kubernetes secrets engine, which waits while the API server throttles it.
+    Kubernetes,
     /// Downloads a signed public document, such as a CRL, within its own limits.
     Download(Download),
     /// Reads a JSON document through the node's cache. Runs only on the active node, so that a

@@ -82,7 +82,11 @@ impl ExternalCall {
         match self {
             Self::ApiQueries(_) | Self::GoogleIdentity(..) => true,
             Self::Database(_) | Self::Aws(_) | Self::Ldap(_) | Self::WriteIntent(_) => true,
-            Self::Http(call) => matches!(call.mode, HttpMode::AtMostOnce | HttpMode::Document(_)),
+            Self::Http(call) => match call.mode {
+                HttpMode::AtMostOnce | HttpMode::Document(_) => true,
+                HttpMode::Kubernetes => call.request.method != "GET",
+                HttpMode::Repeatable | HttpMode::Download(_) => false,
+            },
             Self::Compute { .. }
             | Self::ComputeParts { .. }
             | Self::SlowPlan

@@ -1,6 +1,8 @@
 //! Interprets responses of the Kubernetes API. A proxy can send any status code, so a statement
 //! about an object counts only if the body names that object.
 
+use std::time::Duration;
+
 use serde_json::Value;
 
 /// The longest part of an error message that is passed on.
@@ -12,13 +14,23 @@ pub struct ApiResponse {
     pub status: u16,
     /// The body, or `null` if it is not JSON.
     pub body: Value,
+    /// The delay in the `Retry-After` header.
+    pub retry_after: Option<Duration>,
 }
 
 impl ApiResponse {
     /// Parses a response.
     pub fn new(status: u16, body: &[u8]) -> Self {
-        let body = serde_json::from_slice(body).unwrap_or_default();
-        Self { status, body }
+        Self {
+            status,
+            body: serde_json::from_slice(body).unwrap_or_default(),
+            retry_after: None,
+        }
+    }
+
+    /// Returns whether the server is too busy. The request had no effect, and can be repeated.
+    pub fn is_throttled(&self) -> bool {
+        self.status == 429
     }
 
     /// Returns whether the status code is 2xx.
@@ -57,6 +69,9 @@ impl ApiResponse {
     /// Describes an unexpected response. Only a `Status` is quoted, because the host may be any server.
     pub fn problem(&self) -> String {
         let status = self.status;
+        if self.is_throttled() {
+            return format!("Kubernetes responded {status}: it is throttling Tenure's requests");
+        }
         let Some(message) = self.message() else {
             return format!("the response, with status {status}, is not one of the Kubernetes API");
         };

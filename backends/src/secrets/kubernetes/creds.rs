@@ -117,7 +117,7 @@ fn check_namespace(
     };
 
     let read = api.get(&format!("/api/v1/namespaces/{namespace}"));
-    let (status, body) = send(request, read, HttpMode::Repeatable)?;
+    let (status, body) = send(request, read)?;
     let response = ApiResponse::new(status, body);
 
     match (status, labels(body, namespace)) {
@@ -246,7 +246,7 @@ fn issue_unrevocable(
     }
 
     let creation = api.with_body("POST", &token.path(), &token.body(None));
-    let (status, body) = send(request, creation, HttpMode::AtMostOnce)?;
+    let (status, body) = send(request, creation)?;
     let response = ApiResponse::new(status, body);
     let (data, lifetime) = token
         .read_response(&response)
@@ -274,11 +274,10 @@ fn issue_unrevocable(
 fn send<'r>(
     request: &Request<'r>,
     outgoing: HttpsRequest,
-    mode: HttpMode,
 ) -> Result<(u16, &'r [u8]), RequestError> {
     match request.call_http(OutboundCall {
         request: outgoing,
-        mode,
+        mode: HttpMode::Kubernetes,
     })? {
         Ok(response) => Ok((response.status, response.body.as_slice())),
         Err(error) => Err(external_unreachable(&error.problem)),
@@ -288,7 +287,7 @@ fn send<'r>(
 fn failure(action: &str, response: &ApiResponse) -> RequestError {
     let problem = format!("{action}: {}", response.problem());
 
-    if response.is_rejection() && response.status != 429 {
+    if response.is_rejection() && !response.is_throttled() {
         external_rejection(&problem)
     } else {
         external_unreachable(&problem)

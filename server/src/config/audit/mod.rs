@@ -188,7 +188,12 @@ impl AuditDevice {
                     );
                 }
                 ("format", _) => return invalid(name, "must be json"),
-                _ => return invalid("options", "contains an unknown option"),
+                _ => {
+                    return invalid(
+                        "options",
+                        "contains an unknown option; use file_path, hmac_accessor or prefix",
+                    );
+                }
             }
         }
 

@@ -1,5 +1,5 @@
-//! Creates a lease's objects in order, and then its token. No creation is repeated. The result
-//! records which objects exist, so that the revocation deletes exactly those.
+//! Creates a lease's objects in order, and then its token. No creation that may have had an effect is
+//! repeated. The result records which objects exist, so that the revocation deletes exactly those.
 
 use prost::Message;
 use serde_json::Value;
@@ -25,7 +25,7 @@ struct Failure {
 impl Failure {
     fn from_response(kind: &str, response: &ApiResponse) -> Self {
         let problem = format!("failed to create the {kind}: {}", response.problem());
-        let result = if response.is_rejection() && response.status != 429 {
+        let result = if response.is_rejection() && !response.is_throttled() {
             CreationResult::Rejected(problem)
         } else {
             CreationResult::Unreachable(problem)

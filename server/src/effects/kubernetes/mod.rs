@@ -1,7 +1,9 @@
-//! Creates and deletes the objects of the Kubernetes secrets engine, on the active node only.
+//! Creates and deletes the objects of the Kubernetes secrets engine, on the active node only, and sends
+//! the other requests of that engine.
 
 mod creation;
 mod deletion;
+mod throttling;
 
 #[cfg(test)]
 mod tests;
@@ -9,20 +11,28 @@ mod tests;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use http::Response;
 use serde_json::Value;
-use tenure_backends::kubernetes::{
-    ApiResponse, ApiSettings, KubernetesCreation, KubernetesRevocation,
+use tenure_backends::{
+    external_call::{HttpError, HttpResponse, HttpResult, OutboundCall},
+    kubernetes::{ApiResponse, ApiSettings, KubernetesCreation, KubernetesRevocation},
 };
-use tenure_outbound::https::SendError;
+use tenure_core::outbound::HttpsRequest;
+use tenure_outbound::{
+    https::{SendError, request_with_headers},
+    retry::Backoff,
+};
 use tokio::time::Instant;
+use zeroize::Zeroizing;
 
+use self::throttling::{Patient, Throttling, retry_after};
 use super::{
     cloud_driver::{CloudDriver, until_outage},
     driver::{ClusterId, Creation, IsInTime},
-    https::{self, Delivery, EgressPolicy, request_timeout},
+    https::{Delivery, EgressPolicy, log_failure, request_timeout},
     kubernetes_api, service_account,
 };
-use crate::limits::{KUBERNETES_CONCURRENT_REVOCATIONS, KUBERNETES_DELETE_MS_MAX};
+use crate::limits::{HTTPS_RETRIES, KUBERNETES_CONCURRENT_REVOCATIONS, KUBERNETES_DELETE_MS_MAX};
 
 /// The Kubernetes driver.
 pub(super) struct KubernetesDriver;
@@ -43,6 +53,7 @@ impl CloudDriver for KubernetesDriver {
             settings: &spec.server,
             deadline,
         };
+        let api = Patient::new(&api, is_in_time, deadline);
         creation::create(&api, spec, cluster, is_in_time).await
     }
 
@@ -70,13 +81,14 @@ async fn revoke_one(credential: &KubernetesRevocation) -> Result<Option<String>,
         settings: &credential.server,
         deadline: Instant::now() + Duration::from_millis(KUBERNETES_DELETE_MS_MAX),
     };
+    let api = Patient::new(&api, &|| true, api.deadline);
     deletion::delete_all(&api, &credential.objects).await
 }
 
 /// Sends requests to an API server.
 #[tonic::async_trait]
 trait Api: Sync {
-    /// Sends one request. A POST is never repeated.
+    /// Sends one request. A POST is never repeated if it may have had an effect.
     async fn send(
         &self,
         method: &'static str,
@@ -114,14 +126,51 @@ impl Api for HttpsApi<'_> {
             Some(body) => server.with_body(method, path, body),
             None => server.get(path),
         };
-        let delivery = match method {
-            "POST" => Delivery::AtMostOnce,
-            _ => Delivery::Repeatable,
+        let response = send(&request, self.deadline).await?;
+
+        Ok(ApiResponse {
+            retry_after: retry_after(response.headers()),
+            ..ApiResponse::new(response.status().as_u16(), response.body())
+        })
+    }
+}
+
+/// Sends a request whose response a handler needs, by the rules of `HttpMode::Kubernetes`.
+pub(super) async fn send_for_handler(call: &OutboundCall, deadline: Instant) -> HttpResult {
+    let is_read = call.request.method == "GET";
+    let throttling = Throttling::new(deadline);
+    let mut backoff = Backoff::new(HTTPS_RETRIES, deadline);
+
+    loop {
+        let sent = send(&call.request, deadline).await;
+
+        let is_repeated = match &sent {
+            Ok(response) => match response.status().as_u16() {
+                429 => throttling.wait(retry_after(response.headers())).await,
+                408 | 500.. => is_read && backoff.wait().await,
+                _ => false,
+            },
+            Err(error) => (is_read || !error.was_sent) && backoff.wait().await,
         };
 
-        let timeout = request_timeout(self.deadline);
-        let (status, body) =
-            https::request(&request, EgressPolicy::HttpsOnly, delivery, timeout).await?;
-        Ok(ApiResponse::new(status, &body))
+        if !is_repeated {
+            let response =
+                sent.map_err(|error| log_failure(call, HttpError::outage(error.problem)))?;
+            let status = response.status().as_u16();
+            return Ok(HttpResponse::new(status, response.into_body()));
+        }
     }
+}
+
+async fn send(
+    request: &HttpsRequest,
+    deadline: Instant,
+) -> Result<Response<Zeroizing<Vec<u8>>>, SendError> {
+    let delivery = match request.method {
+        "POST" => Delivery::AtMostOnce,
+        _ => Delivery::Repeatable,
+    };
+
+    let timeout = request_timeout(deadline);
+    request_with_headers(request, EgressPolicy::HttpsOnly, delivery, timeout).await
 }

@@ -138,7 +138,7 @@ impl Api for FakeApi {
         }
 
         let (status, body) = self.execute(method, path, body);
-        Ok(ApiResponse { status, body })
+        Ok(ApiResponse::new(status, body.to_string().as_bytes()))
     }
 }
 
