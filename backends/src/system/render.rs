@@ -6,6 +6,9 @@ use tenure_proto::v1::{self, RoleTokenType as Kind};
 use super::{mount_fields as field, token_role_fields as role};
 use crate::fields::Field;
 
+/// The types of the mounts that every cluster has.
+const BUILT_IN_TYPES: [&str; 4] = ["cubbyhole", "identity", "system", "token"];
+
 /// Returns a duration in seconds, or 0 if it is absent, which means no expiry in Vault and OpenBao.
 pub fn seconds(duration: Option<&prost_types::Duration>) -> i64 {
     duration.map_or(0, |duration| duration.seconds)
@@ -104,8 +107,10 @@ fn configured_options(mount: &v1::MountInfo) -> Option<Value> {
     (!options.is_empty()).then(|| json!(options))
 }
 
-/// Formats a mount as Vault and OpenBao do. A TTL of 0 means the system default.
-pub fn mount(mount: &v1::MountInfo) -> Value {
+/// Formats a mount as Vault and OpenBao do. A TTL of 0 means the system default. Each plugin has the
+/// server's version, if that is known.
+pub fn mount(mount: &v1::MountInfo, server_version: Option<&str>) -> Value {
+    let plugin_version = server_version.map(|version| format!("v{version}+builtin.tenure"));
     let config = mount.config.unwrap_or_default();
     let options = configured_options(mount);
     let mut config_json = json!({
@@ -124,7 +129,7 @@ pub fn mount(mount: &v1::MountInfo) -> Value {
         config_json[name] = value;
     }
 
-    json!({
+    let mut entry = json!({
         "accessor": mount.accessor,
         field::CONFIG.name: config_json,
         field::DESCRIPTION.name: mount.description,
@@ -134,7 +139,15 @@ pub fn mount(mount: &v1::MountInfo) -> Value {
         field::SEAL_WRAP.name: mount.seal_wrap,
         field::TYPE.name: if mount.type_alias.is_empty() { &mount.r#type } else { &mount.type_alias },
         "uuid": mount.uuid,
-    })
+        "plugin_version": "",
+        "running_plugin_version": plugin_version.unwrap_or_default(),
+        "running_sha256": "",
+    });
+    if !BUILT_IN_TYPES.contains(&mount.r#type.as_str()) {
+        entry["deprecation_status"] = "supported".into();
+    }
+
+    entry
 }
 
 /// Formats the lockout settings. In responses, their names have a prefix.

@@ -11,10 +11,11 @@ use crate::duration;
 pub(crate) fn mounts_report(
     mounts: &[proto::MountInfo],
     detailed: bool,
+    server_version: Option<&str>,
 ) -> Report<Map<String, Value>> {
     let document: Map<_, _> = mounts
         .iter()
-        .map(|mount| (name(mount), entry(mount)))
+        .map(|mount| (name(mount), entry(mount, server_version)))
         .collect();
 
     let rows: Vec<_> = mounts
@@ -49,12 +50,14 @@ fn name(mount: &proto::MountInfo) -> String {
 }
 
 /// Returns the mount's JSON. Unlike the HTTP API, the CLI shows the type and version in effect.
-fn entry(mount: &proto::MountInfo) -> Value {
-    render::mount(&proto::MountInfo {
+fn entry(mount: &proto::MountInfo, server_version: Option<&str>) -> Value {
+    let effective = proto::MountInfo {
         type_alias: String::new(),
         default_version: false,
         ..mount.clone()
-    })
+    };
+
+    render::mount(&effective, server_version)
 }
 
 /// Returns the mount's default and maximum TTL in seconds. 0 means the system setting.
@@ -110,7 +113,7 @@ mod tests {
             ..Default::default()
         };
 
-        let report = mounts_report(&[mount], false);
+        let report = mounts_report(&[mount], false, None);
 
         let config = &report.document["approle/"]["config"];
         assert_eq!(config["audit_non_hmac_request_keys"], json!(["role_id"]));

@@ -15,6 +15,7 @@ UNEXERCISED_FLAGS: list[Row] = [
     (".*", "-unlock-key", "Only `namespace unlock` sends it."),
     (".*", "-mfa", "It sets a header for logins, which tests/clients/mfa checks."),
     ("operator (diagnose|migrate|validate-config)", "*", "They read a server's configuration and storage directly."),
+    ("operator usage", "*", "Tenure does not count clients. The CLI prints the 404 as an empty report."),
     ("operator raft snapshot inspect", "*", "It reads a local file."),
     ("operator init", "-consul-auto -consul-service", "The CLI asks Consul for the server's address."),
 ]

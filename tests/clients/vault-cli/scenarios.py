@@ -239,7 +239,6 @@ REJECTED = {
     "operator raft autopilot set-config -disable-upgrade-migration -dr-token=a": "Code: 405",
     "operator raft join -auto-join-scheme=http -auto-join-port=1 provider=none": "not supported: cloud discovery",
     "operator raft list-peers -dr-token=a": "Code: 405",
-    "operator usage -start-time=2020-01-01T00:00:00Z -end-time=2020-02-01T00:00:00Z": "does not count clients",
     "operator utilization -message=a -output=usage.json -today-only": "Code: 404",
 }
 

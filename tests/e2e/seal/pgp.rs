@@ -218,9 +218,16 @@ async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder
         http.request("GET", path, "").await?.must_be(400)?;
     }
 
+    // Vault's CLI sends `Backup`, with or without PGP keys.
+    let body = rekey_body(json!({"Backup": true}));
+    let started = http.request("PUT", "sys/rekey/init", &body).await?.must_be(200)?;
+    ensure!(started.text("/warnings/0")?.contains("stores no backup"), "{started:?}");
+    let cancel = json!({"nonce": started.text("/nonce")?}).to_string();
+    http.request("DELETE", "sys/rekey/init", &cancel).await?.must_be(204)?;
+
     let armored = String::from_utf8(holders[0].armored.clone())?;
     let body =
-        rekey_body(json!({"pgp_keys": [armored], "backup": true, "require_verification": true}));
+        rekey_body(json!({"pgp_keys": [armored], "Backup": true, "require_verification": true}));
     let started = http.request("PUT", "sys/rekey/init", &body).await?.must_be(200)?;
     let nonce = started.text("/nonce")?;
     let mut response = Value::Null;
@@ -240,13 +247,17 @@ async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder
     let body = json!({"nonce": response["verification_nonce"], "key": hex::encode(&new)});
     let verified = http.request("PUT", "sys/rekey/verify", &body.to_string()).await?;
     ensure!(verified.must_be(200)?.json()["complete"] == true, "verification did not complete");
-    let backup = http.request("GET", "sys/rotate/root/backup", "").await?.must_be(200)?.json();
     let fingerprint = holders[0].fingerprint();
-    ensure!(
-        backup["data"]["keys"][&fingerprint] == response["keys"]
-            && backup["data"]["keys_base64"][&fingerprint] == response["keys_base64"],
-        "{backup}"
-    );
+    for path in ["sys/rotate/root/backup", "sys/rekey/backup"] {
+        let backup = http.request("GET", path, "").await?.must_be(200)?.json();
+        for fields in [&backup, &backup["data"]] {
+            ensure!(
+                fields["keys"][&fingerprint] == response["keys"]
+                    && fields["keys_base64"][&fingerprint] == response["keys_base64"],
+                "{backup}"
+            );
+        }
+    }
     http.request("DELETE", "sys/rekey/backup", "").await?.must_be(204)?;
     http.request("DELETE", "sys/rekey/backup", "").await?.must_be(204)?;
     http.request("GET", "sys/rekey/backup", "").await?.must_be(400)?;

@@ -7,17 +7,22 @@ mod kind;
 mod settings;
 mod tune;
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
-use tenure_client::Error;
+use tenure_client::{Client, Error};
+use tokio::time::timeout;
 
 use self::kind::AUTH_PREFIX;
 pub(super) use self::kind::Kind;
 use super::common::{CommonArgs, Context, trim_slashes};
 use crate::{
     failure::{Failure, code},
-    output::{mounts_report, print_warnings},
+    output::{Format, mounts_report, print_warnings},
     progress,
 };
+
+const VERSION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Subcommands of `tenure secrets` and `tenure auth`.
 #[derive(Subcommand, Debug)]
@@ -98,6 +103,13 @@ async fn disable(kind: Kind, args: DisableArgs, context: &mut Context<'_>) -> Re
     Ok(code::OK)
 }
 
+/// Returns the server's version. The status comes only from the first address, which may be down
+/// although the list has succeeded.
+async fn server_version(client: &Client) -> Option<String> {
+    let status = timeout(VERSION_TIMEOUT, client.seal_status()).await;
+    Some(status.ok()?.ok()?.version)
+}
+
 async fn list(kind: Kind, args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     let failed = |error: Error| Failure::call(&format!("listing {}s", kind.name()), &error);
@@ -109,7 +121,12 @@ async fn list(kind: Kind, args: ListArgs, context: &mut Context<'_>) -> Result<u
     let mut mounts = mounts.map_err(failed)?;
     mounts.retain(|mount| mount.path.starts_with(AUTH_PREFIX) == matches!(kind, Kind::Auth));
 
-    let report = mounts_report(&mounts, args.detailed);
+    let version = match args.common.output.format(context.env)? {
+        Format::Table => None,
+        _ => server_version(&client).await,
+    };
+
+    let report = mounts_report(&mounts, args.detailed, version.as_deref());
     args.common
         .output
         .show(&report, context.env, context.console)?;

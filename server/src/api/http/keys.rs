@@ -14,6 +14,7 @@ use super::{
     HttpCall,
     body::Input,
     key_fields::{self, NONCE, PGP_KEYS, SECRET_SHARES, SECRET_THRESHOLD, STORED_SHARES},
+    mounts::object_reply,
     reply::Reply,
     route::{Route, delete, read, write},
     unsupported,
@@ -29,6 +30,12 @@ const BACKUP: Field = Field::new(
     "backup",
     Bool,
     "Store the encrypted shares in the cluster. Requires `pgp_keys`.",
+);
+const GO_BACKUP: Field = Field::new(
+    "Backup",
+    Bool,
+    "Like `backup`, as the CLIs of Vault and OpenBao spell it. Without `pgp_keys`, it is ignored with \
+     a warning.",
 );
 
 /// Returns the routes of a rekey action, for the root and the recovery key, under the current and
@@ -113,6 +120,7 @@ impl HttpCall for v1::StartRekeyRequest {
         STORED_SHARES,
         PGP_KEYS,
         BACKUP,
+        GO_BACKUP,
         REQUIRE_VERIFICATION,
     ];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::START_REKEY;
@@ -120,18 +128,33 @@ impl HttpCall for v1::StartRekeyRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let fields = &input.fields;
         key_fields::check_stored_shares(fields)?;
+
+        let pgp_keys = key_fields::pgp_keys(fields, &PGP_KEYS)?;
+        // Programs send `Backup` without PGP keys, so it never causes an error.
+        let has_go_backup = !pgp_keys.is_empty() && fields.flag(&GO_BACKUP).unwrap_or(false);
+
         Ok(Self {
             target: target(input),
             shares: fields.count(&SECRET_SHARES)?.unwrap_or(0),
             threshold: fields.count(&SECRET_THRESHOLD)?.unwrap_or(0),
             require_verification: fields.flag(&REQUIRE_VERIFICATION)?,
-            pgp_keys: key_fields::pgp_keys(fields, &PGP_KEYS)?,
-            backup: fields.flag(&BACKUP)?,
+            pgp_keys,
+            backup: fields.flag(&BACKUP)? || has_go_backup,
         })
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
-        route_reply(rekey_fields(response.status), input)
+        let has_backup = response.status.as_ref().is_some_and(|status| status.backup);
+        let mut reply = route_reply(rekey_fields(response.status), input);
+
+        if !has_backup && input.fields.flag(&GO_BACKUP).unwrap_or(true) {
+            let warning = "This rekey stores no backup, because Backup must be true and requires \
+                           pgp_keys.";
+            // The CLIs do not print the warnings of this route.
+            tracing::warn!("{warning}");
+            reply.warn(warning.to_owned());
+        }
+        reply
     }
 }
 
@@ -265,7 +288,7 @@ impl HttpCall for v1::GetRekeyBackupRequest {
     }
 
     /// Groups the shares by fingerprint, because one person may hold several.
-    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         let mut hex = Map::new();
         let mut base64 = Map::new();
         let add = |to: &mut Map<String, Value>, fingerprint: &str, text: String| {
@@ -288,8 +311,8 @@ impl HttpCall for v1::GetRekeyBackupRequest {
             );
         }
 
-        let fields = json!({ "nonce": response.nonce, "keys": hex, "keys_base64": base64 });
-        route_reply(fields, input)
+        // Vault's CLI reads the backup from `data`, also on the older paths.
+        object_reply(json!({ "nonce": response.nonce, "keys": hex, "keys_base64": base64 }))
     }
 }
 

@@ -48,9 +48,6 @@ const GENERIC_MOUNT_PATHS: Field = Field::new(
     "Describe each backend once, with its mount path as a parameter.",
 );
 
-/// The types of the mounts that every cluster has.
-const BUILT_IN_TYPES: [&str; 4] = ["cubbyhole", "identity", "system", "token"];
-
 /// Returns whether a mount path belongs to an auth method.
 fn is_auth(path: &str) -> bool {
     path.starts_with("auth/")
@@ -343,18 +340,6 @@ pub(super) fn object_reply(value: Value) -> Reply {
     }
 }
 
-/// Formats a mount, with the fields that describe Vault's plugins.
 fn mount_json(mount: v1::MountInfo) -> Value {
-    let is_built_in = BUILT_IN_TYPES.contains(&mount.r#type.as_str());
-
-    let mut entry = render::mount(&mount);
-    entry["plugin_version"] = "".into();
-    entry["running_plugin_version"] =
-        concat!("v", env!("CARGO_PKG_VERSION"), "+builtin.tenure").into();
-    entry["running_sha256"] = "".into();
-    if !is_built_in {
-        entry["deprecation_status"] = "supported".into();
-    }
-
-    entry
+    render::mount(&mount, Some(env!("CARGO_PKG_VERSION")))
 }
