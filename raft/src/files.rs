@@ -45,6 +45,7 @@ pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
 /// Durably creates a private directory and its parents, or makes an existing directory private.
 pub fn create_private_dir(path: &Path) -> io::Result<()> {
     create_dir_if_missing(path)?;
+    permissions::check_existing_entry(path)?;
     permissions::make_private(path)
 }
 

@@ -1,8 +1,8 @@
 //! Protects existing directories from other users. Every file that a node creates is private, so the
-//! remaining risk is that another user replaces one.
+//! remaining risk is that another user replaces one, or creates it before the node does.
 //!
 //! A sticky directory, such as `/tmp`, never changes: it is shared on purpose, and only a file's
-//! owner can replace it there.
+//! owner can replace it there. The node checks who owns its entries in such a directory.
 
 use std::{
     fs::Permissions,
@@ -13,10 +13,12 @@ use std::{
 
 use fs_err as fs;
 
+use crate::vault_data;
+
 /// The mode of new directories: accessible only to the owner.
 pub(crate) const DIR_MODE: u32 = 0o700;
 const GROUP_AND_OTHER_BITS: u32 = 0o077;
-const GROUP_WRITABLE: u32 = 0o020;
+const SHARED_WRITE_BITS: u32 = 0o022;
 const WORLD_WRITABLE: u32 = 0o002;
 const STICKY: u32 = 0o1000;
 
@@ -40,22 +42,35 @@ const NODE_ENTRIES: [&str; 16] = [
     "state",
 ];
 
-/// Protects the data directory. Other users can still read that of a standalone node.
+/// Protects the data directory. Other users keep their access to that of a standalone node.
 pub(crate) fn protect_data_dir(data_dir: &Path, is_standalone: bool) -> io::Result<()> {
-    let metadata = fs::metadata(data_dir)?;
-    let is_sticky = metadata.mode() & STICKY != 0;
-
-    if metadata.mode() & WORLD_WRITABLE != 0 && (is_sticky || is_standalone) {
-        // Root and the directory's owner can replace any entry anyway.
-        let trusted = [0, metadata.uid(), rustix::process::geteuid().as_raw()];
-        check_owner_of_entries(data_dir, &trusted)?;
-    }
-
     if is_standalone {
-        protect_shared(data_dir)
+        make_sticky(data_dir)?;
     } else {
-        make_private(data_dir)
+        make_private(data_dir)?;
     }
+
+    if !is_standalone && read_mode(data_dir)? & STICKY != 0 {
+        tracing::warn!(
+            dir = %data_dir.display(),
+            "the data directory is shared with other users, whose files could prevent a start; \
+             set its mode to 700"
+        );
+    }
+
+    check_shared_data_dir(data_dir, is_standalone)
+}
+
+/// Fails if another user has created one of the node's entries in a shared data directory. Others can
+/// do that at any time, so call this again when the node creates its entries.
+pub(crate) fn check_shared_data_dir(data_dir: &Path, is_standalone: bool) -> io::Result<()> {
+    if is_standalone {
+        check_owners(data_dir, &[vault_data::CORE_DIR])?;
+    } else if read_mode(data_dir)? & STICKY == 0 {
+        return Ok(());
+    }
+
+    check_owners(data_dir, &NODE_ENTRIES)
 }
 
 /// Makes a directory accessible only to its owner.
@@ -69,16 +84,16 @@ pub(crate) fn make_private(path: &Path) -> io::Result<()> {
         .or_else(|error| accept_unchanged(path, mode, &error))
 }
 
-/// Prevents other users from replacing the node's files in a data directory, which they can still
-/// read. Containers often share such a volume to pass files to each other.
-fn protect_shared(data_dir: &Path) -> io::Result<()> {
+/// Prevents other users from replacing the node's files in a data directory, in which they can still
+/// create their own. Setup scripts often save their files there.
+fn make_sticky(data_dir: &Path) -> io::Result<()> {
     let mode = read_mode(data_dir)?;
-    let tightened = mode & !(GROUP_WRITABLE | WORLD_WRITABLE);
-    if mode == tightened || mode & STICKY != 0 {
+    if mode & SHARED_WRITE_BITS == 0 || mode & STICKY != 0 {
         return Ok(());
     }
 
-    if let Err(error) = fs::set_permissions(data_dir, Permissions::from_mode(tightened)) {
+    let sticky = mode | STICKY;
+    if let Err(error) = fs::set_permissions(data_dir, Permissions::from_mode(sticky)) {
         return accept_unchanged(data_dir, mode, &error);
     }
     if read_mode(data_dir)? == mode {
@@ -88,9 +103,8 @@ fn protect_shared(data_dir: &Path) -> io::Result<()> {
 
     tracing::warn!(
         dir = %data_dir.display(),
-        "changed the data directory's mode from {mode:o} to {tightened:o}, because other users could \
-         replace its files; if they must write there, set the mode to {:o}",
-        mode | STICKY
+        "changed the data directory's mode from {mode:o} to {sticky:o}, because other users could \
+         replace its files"
     );
     Ok(())
 }
@@ -118,26 +132,57 @@ fn accept_unchanged(path: &Path, mode: u32, error: &io::Error) -> io::Result<()>
     Ok(())
 }
 
-/// Fails if another user has created one of the node's entries. The sticky bit does not prevent that.
-fn check_owner_of_entries(data_dir: &Path, trusted: &[u32]) -> io::Result<()> {
-    for path in NODE_ENTRIES.map(|name| data_dir.join(name)) {
-        let owner = match fs::symlink_metadata(&path) {
-            Ok(metadata) => metadata.uid(),
-            Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            Err(error) => return Err(error),
-        };
+/// Fails if other users can write to a directory, and one of them owns an entry with one of these
+/// names. The sticky bit does not prevent that.
+pub(crate) fn check_owners(data_dir: &Path, names: &[&str]) -> io::Result<()> {
+    let Some(trusted) = trusted_users(data_dir)? else {
+        return Ok(());
+    };
 
-        if !trusted.contains(&owner) {
-            let message = format!(
-                "{} belongs to user {owner}, who does not run Tenure, and any user can write \
-                 to the data directory; give Tenure a directory of its own",
-                path.display()
-            );
-            return Err(io::Error::new(ErrorKind::PermissionDenied, message));
+    for name in names {
+        match check_owner(&data_dir.join(name), &trusted) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            checked => checked?,
         }
     }
 
     Ok(())
+}
+
+/// Fails unless an entry of a sticky directory exists and has a trusted owner. No other user can
+/// replace it afterwards.
+pub(crate) fn check_existing_entry(path: &Path) -> io::Result<()> {
+    let Some(parent) = path.parent().filter(|parent| parent.is_dir()) else {
+        return Ok(());
+    };
+
+    match trusted_users(parent)? {
+        Some(trusted) if read_mode(parent)? & STICKY != 0 => check_owner(path, &trusted),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the users who may own the node's entries, or `None` if only the directory's owner can write
+/// to it. Root and that owner can replace any entry anyway.
+fn trusted_users(dir: &Path) -> io::Result<Option<[u32; 3]>> {
+    let metadata = fs::metadata(dir)?;
+    let is_shared = metadata.mode() & SHARED_WRITE_BITS != 0;
+
+    Ok(is_shared.then(|| [0, metadata.uid(), rustix::process::geteuid().as_raw()]))
+}
+
+fn check_owner(path: &Path, trusted: &[u32]) -> io::Result<()> {
+    let owner = fs::symlink_metadata(path)?.uid();
+    if trusted.contains(&owner) {
+        return Ok(());
+    }
+
+    let message = format!(
+        "{} belongs to user {owner}, who does not run Tenure, and other users can write to its \
+         directory; remove it, change its owner, or give Tenure a directory of its own",
+        path.display()
+    );
+    Err(io::Error::new(ErrorKind::PermissionDenied, message))
 }
 
 #[cfg(test)]
@@ -160,14 +205,14 @@ mod tests {
     }
 
     #[test]
-    fn a_shared_directory_loses_only_the_write_access_of_others() {
+    fn a_shared_directory_becomes_sticky() {
         for (before, after) in [
             (0o755, 0o755),
-            (0o770, 0o750),
-            (0o777, 0o755),
+            (0o770, 0o1770),
+            (0o777, 0o1777),
             (0o1777, 0o1777),
         ] {
-            assert_eq!(mode_after(protect_shared, before), after, "{before:o}");
+            assert_eq!(mode_after(make_sticky, before), after, "{before:o}");
         }
     }
 
@@ -189,13 +234,13 @@ mod tests {
     #[test]
     fn another_user_must_not_own_an_entry_of_the_node() {
         let dir = tempfile::tempdir().unwrap();
-        let user = rustix::process::geteuid().as_raw() + 1;
+        let log = dir.path().join("log");
+        let user = rustix::process::geteuid().as_raw();
+        fs::create_dir(&log).unwrap();
 
-        fs::write(dir.path().join("keys.json"), "").unwrap();
-        check_owner_of_entries(dir.path(), &[user]).unwrap();
+        check_owner(&log, &[user]).unwrap();
 
-        fs::create_dir(dir.path().join("log")).unwrap();
-        let error = check_owner_of_entries(dir.path(), &[user]).unwrap_err();
+        let error = check_owner(&log, &[user + 1]).unwrap_err();
         assert!(
             error.to_string().contains("/log belongs to user"),
             "{error}"

@@ -1,6 +1,7 @@
 """The entrypoint's handling of commands, configuration, users and signals."""
 
 import json
+import os
 
 from harness import IMAGE, CommandError, ContainerTest, api, logs, run, shell, wait_for
 
@@ -124,6 +125,38 @@ class Ownership(ContainerTest):
 
         self.start_server(LOCAL_CONFIG, f"--volume={data}:/vault/data", IMAGE, "server")
         self.assertEqual(data.stat().st_uid, 100)
+
+    def shared_directory(self, **owners):
+        data = self.directory()
+        data.chmod(0o777)
+
+        for name, owner in owners.items():
+            (data / name).touch()
+            os.chown(data / name, owner, owner)
+        return data
+
+    def test_files_of_other_users_in_a_shared_directory_keep_their_owners(self):
+        data = self.shared_directory(keys=4321)
+
+        self.start_server(LOCAL_CONFIG, f"--volume={data}:/vault/data", IMAGE, "server")
+
+        self.assertEqual([path.stat().st_uid for path in (data, data / "keys")], [100, 4321])
+        self.assertEqual(data.stat().st_mode & 0o7777, 0o1777)
+
+    def test_data_that_root_wrote_to_a_shared_directory_is_given_to_the_server(self):
+        data = self.shared_directory(node=0, keys=4321)
+        (data / "store").mkdir()
+        (data / "store/node").touch()
+
+        run_once(f"--volume={data}:/vault/data", IMAGE, "version")
+
+        self.assertEqual([(data / name).stat().st_uid for name in ("node", "store/node", "keys")], [100, 100, 4321])
+
+    def test_an_entry_of_another_user_stops_the_server(self):
+        data = self.shared_directory(node=4321)
+
+        with self.assertRaisesRegex(CommandError, "belongs to user 4321"):
+            run_once(LOCAL_CONFIG, f"--volume={data}:/vault/data", IMAGE, "server")
 
     def test_skip_chown(self):
         data = self.directory()

@@ -65,12 +65,36 @@ save_local_config() {
   if is_root; then chown vault "$extra_config"; fi
 }
 
+# Succeeds if the argument is a data directory to which its group or everyone can write.
+is_shared_data() {
+  case $1 in /vault/data | /vault/file) ;; *) return 1 ;; esac
+  [ $((0$(stat -c %a "$1") & 022)) != 0 ]
+}
+
+# Gives a shared directory to `vault`, with the entries of root and of its owner. Those of other users
+# keep their owners, so that the server sees if one of them has created an entry of its own.
+own_shared_data() {
+  owner=$(stat -c %u "$1")
+
+  for entry in "$1"/*; do
+    case $(stat -c %u "$entry" 2>/dev/null) in
+      0 | "$owner") chown -hR vault:vault "$entry" || return ;;
+    esac
+  done
+
+  chown vault "$1"
+}
+
+own_directory() {
+  if is_shared_data "$1"; then own_shared_data "$1"; else chown -hR vault:vault "$1"; fi
+}
+
 own_directories() {
   for directory in /vault/config /vault/data /vault/file /vault/logs; do
     [ -d "$directory" ] || continue
     [ "$(stat -c %U "$directory")" != vault ] || continue
 
-    chown -hR vault:vault "$directory" 2>/dev/null ||
+    own_directory "$directory" 2>/dev/null ||
       log "warning: failed to change the owner of $directory, which is expected for a read-only mount"
   done
 }

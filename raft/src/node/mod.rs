@@ -159,7 +159,8 @@ pub enum StartError {
     #[error(
         "the data directory holds the storage of Vault or OpenBao ({}), which Tenure cannot read. \
          Nothing was changed. Give Tenure an empty directory, keep the old server running, and copy \
-         its data with `tenure migrate`",
+         its data with `tenure migrate`. If the file names Tenure, it remains from deleted data: \
+         delete its directory too",
         .0.display()
     )]
     VaultData(PathBuf),

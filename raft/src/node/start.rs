@@ -12,7 +12,7 @@ use std::{
 use arc_swap::ArcSwapOption;
 use futures_util::future::BoxFuture;
 use openraft::{Raft, StorageHelper};
-use tenure_platform::net::TcpListener;
+use tenure_platform::{blocking::spawn_blocking, net::TcpListener};
 use tokio::{runtime::Handle, sync::watch, time::Instant};
 use tokio_util::{context::TokioContext, sync::CancellationToken};
 
@@ -179,6 +179,24 @@ impl Node {
         &self.shared.runtime
     }
 
+    /// Marks the directory of a standalone node as initialized, for Vault and for scripts that were
+    /// written for it. A failure is only logged.
+    pub async fn mark_initialized(&self) {
+        if !self.is_standalone() || self.is_frozen() {
+            return;
+        }
+
+        let data_dir = self.shared.config.data_dir.clone();
+        let marked = spawn_blocking(move || vault_data::mark_initialized(&data_dir)).await;
+        if let Ok(Err(error)) = marked {
+            tracing::warn!(
+                %error,
+                "failed to mark the data directory as initialized, so a script that looks for \
+                 core/_keyring would take it for empty"
+            );
+        }
+    }
+
     /// Starts Raft. The future is boxed so that it is compiled once, in this crate. An `async fn`
     /// would be compiled into every binary, together with all of openraft.
     pub(super) fn start_core(
@@ -192,14 +210,11 @@ impl Node {
 
             let shared = &self.shared;
             let cluster_id = identity.cluster_id;
-            let observer = Arc::clone(&shared.observer);
             let Storage {
                 log,
                 state,
                 repair_record,
-            } = storage::open(&shared.config.data_dir, cluster_id, observer)
-                .await
-                .map_err(|error| open_error(&shared.config.data_dir, error))?;
+            } = self.open_storage(cluster_id).await?;
             if self.is_standalone() {
                 let data_dir = &shared.config.data_dir;
                 check_only_member(data_dir, identity.node_id, log.clone(), state.clone()).await?;
@@ -275,6 +290,20 @@ impl Node {
         Box::pin(TokioContext::new(start, self.shared.runtime.clone()))
     }
 
+    /// Opens or creates the log and the state. Another user may have created their entries in a shared
+    /// directory since the node started, and can do so until they exist.
+    async fn open_storage(&self, cluster_id: [u8; 16]) -> Result<Storage, StartError> {
+        let data_dir = &self.shared.config.data_dir;
+        let observer = Arc::clone(&self.shared.observer);
+
+        check_owners(&self.shared.config)?;
+        let opened = storage::open(data_dir, cluster_id, observer).await;
+        let storage = opened.map_err(|error| open_error(data_dir, error))?;
+        check_owners(&self.shared.config)?;
+
+        Ok(storage)
+    }
+
     /// Makes this node the first member of a new cluster.
     ///
     /// # Errors
@@ -294,6 +323,8 @@ impl Node {
             }
             Some(_) => return Err(StartError::Initialized),
             None => {
+                check_owners(&self.shared.config)?;
+
                 let mut cluster_id = [0; 16];
                 tenure_platform::fill_random(&mut cluster_id)
                     .map_err(|_| failed(&"failed to generate random bytes"))?;
@@ -342,6 +373,15 @@ async fn listen(address: SocketAddr) -> Result<TcpListener, StartError> {
 fn prepare_data_dir(config: &NodeConfig) -> io::Result<()> {
     files::create_dir_if_missing(&config.data_dir)?;
     permissions::protect_data_dir(&config.data_dir, config.peer_listen.is_none())
+}
+
+fn check_owners(config: &NodeConfig) -> Result<(), StartError> {
+    let checked =
+        permissions::check_shared_data_dir(&config.data_dir, config.peer_listen.is_none());
+    checked.map_err(|source| StartError::Io {
+        what: "failed to prepare the data directory".to_owned(),
+        source,
+    })
 }
 
 /// Fails unless the node is the only member, in the membership with which Raft would start.

@@ -13,6 +13,7 @@ use tenure_proto::v1;
 use tonic::Code;
 
 use crate::{
+    audit::Audit,
     config::AuditDevice,
     error::Error,
     pipeline::{Access, Call, Effect, EffectContext, Planned, Scope},
@@ -60,56 +61,63 @@ impl Call for v1::EnableAuditDeviceRequest {
 
     fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
-            let audit = &context.instance.audit;
-
             let requested = self.device.clone().unwrap_or_default();
-            let options = requested.options.into_iter().collect();
-            let device = AuditDevice::new(
-                &requested.path,
-                &requested.r#type,
-                &requested.description,
-                options,
-                audit.allows_prefix(),
-            );
-            if !audit.allows_api_creation() {
-                let device = device.as_ref().ok();
-                // A script that enables a device can stay unchanged once that device is declared.
-                if device.is_some_and(|device| audit.is_configured(device)) {
-                    return Ok(None);
-                }
+            let enabled = enable_device(&context.instance.audit, requested).await;
 
-                return Err(api_creation_error(device, &audit.list()));
+            // Setup scripts ignore this error, so that they can run twice.
+            if let Err(error) = &enabled {
+                tracing::warn!("refused to enable an audit device: {}", error.message);
             }
-
-            let device = device.map_err(|(field, problem)| {
-                Error::invalid_argument(format!("{field}: {problem}"))
-            })?;
-            let warning = format!(
-                "This audit device exists only on this node, and does not survive a restart. {}",
-                stanza_advice(&device)
-            );
-
-            audit
-                .enable(AuditDevice {
-                    local: requested.local,
-                    ..device
-                })
-                .await?;
-            Ok(Some(v1::EnableAuditDeviceResponse {
-                warnings: vec![warning],
-            }))
+            enabled
         }))
     }
 }
 
+async fn enable_device(
+    audit: &Audit,
+    requested: v1::AuditDevice,
+) -> Result<Option<v1::EnableAuditDeviceResponse>, Error> {
+    let device = AuditDevice::new(
+        &requested.path,
+        &requested.r#type,
+        &requested.description,
+        requested.options.into_iter().collect(),
+        audit.allows_prefix(),
+    );
+    let device = device.map_err(|(field, problem)| format!("{field}: {problem}"));
+
+    if !audit.allows_api_creation() {
+        return match &device {
+            // A script that enables a device can stay unchanged once that device is declared.
+            Ok(device) if audit.is_configured(device) => Ok(None),
+            _ => Err(api_creation_error(&device, &audit.list())),
+        };
+    }
+
+    let device = device.map_err(Error::invalid_argument)?;
+    let warning = format!(
+        "This audit device exists only on this node, and does not survive a restart. {}",
+        stanza_advice(&device)
+    );
+
+    let local = requested.local;
+    audit.enable(AuditDevice { local, ..device }).await?;
+    Ok(Some(v1::EnableAuditDeviceResponse {
+        warnings: vec![warning],
+    }))
+}
+
 /// Returns the error for a node that allows only configured devices. It starts with OpenBao's message.
-fn api_creation_error(device: Option<&AuditDevice>, enabled: &[AuditDevice]) -> Error {
+fn api_creation_error(device: &Result<AuditDevice, String>, enabled: &[AuditDevice]) -> Error {
     let advice = match device {
-        Some(device) if enabled.iter().any(|other| other.path == device.path) => {
+        Ok(device) if enabled.iter().any(|other| other.path == device.path) => {
             "A device of this name has other settings: path already in use".to_owned()
         }
-        Some(device) => stanza_advice(device),
-        None => "See docs/operations/audit.md for the audit stanza".to_owned(),
+        Ok(device) => stanza_advice(device),
+        Err(problem) => format!(
+            "No stanza can be generated for this device ({problem}). See \
+             docs/operations/audit.md for the audit stanza"
+        ),
     };
 
     Error::invalid_argument(format!(

@@ -81,6 +81,9 @@ impl UnauthenticatedCall for v1::GetSealStatusRequest {
         instance: &Instance,
         _remote: Option<SocketAddr>,
     ) -> Result<v1::GetSealStatusResponse, Error> {
+        // After an auto-unseal, scripts learn only from the status that the node is unsealed.
+        instance.sealer.wait_until_active().await;
+
         let status = Some(status_to_proto(instance, instance.sealer.status()?));
         Ok(v1::GetSealStatusResponse { status })
     }

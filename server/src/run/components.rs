@@ -190,6 +190,9 @@ async fn build_instance(
             .await
             .map_err(RunError::Seal)?;
     }
+    if sealer.is_initialized() {
+        state.node.mark_initialized().await;
+    }
 
     let audit = Arc::new(Audit::default());
     audit.configure(config.audit.clone()).await;

@@ -303,6 +303,7 @@ impl Sealer {
         self.node.set_unsealed(false).await;
 
         if created.is_ok() {
+            self.node.mark_initialized().await;
             tracing::info!(shares, threshold, "the cluster is initialized");
         }
         created

@@ -103,6 +103,8 @@ pub struct Sealer {
     /// The task that verifies the root key again, if this node was unsealed on a possibly stale
     /// state.
     reverify_task: Mutex<Option<AbortHandle>>,
+    /// When this node was last unsealed.
+    unsealed_at: Mutex<Option<tokio::time::Instant>>,
 }
 
 #[derive(Clone, Default)]
@@ -197,6 +199,7 @@ impl Sealer {
             configured_role,
             seals,
             approval: Mutex::default(),
+            unsealed_at: Mutex::default(),
             submitted_shares: tokio::sync::Mutex::default(),
             progress_snapshot: Mutex::default(),
             join_target: Mutex::default(),

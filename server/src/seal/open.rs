@@ -39,6 +39,9 @@ const REVERIFY_WAIT: Duration = Duration::from_secs(5);
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a new node waits for the keyring to be replicated to it.
 const REPLICATION_WAIT: Duration = Duration::from_secs(30);
+/// How long after its unseal the only voter is expected to be active.
+const ACTIVATION_WAIT: Duration = Duration::from_secs(10);
+const ACTIVATION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A root key that decrypts this node's keyring.
 pub(super) struct VerifiedRootKey {
@@ -210,11 +213,34 @@ impl Sealer {
         }
         fencing::check_not_fenced(&self.node)?;
 
+        *self.unsealed_at() = Some(Instant::now());
         let open = |keys, revision| self.keys.open(keys, revision);
         self.decrypt_keyring_until_accepted(root, open).await?;
         self.node.set_unsealed(true).await;
         tracing::info!("this node is unsealed");
         Ok(())
+    }
+
+    /// Waits for the only voter to become active, if it has just been unsealed. Scripts for a single
+    /// server do not expect a standby. Later on, an inactive node is reported without delay.
+    pub async fn wait_until_active(&self) {
+        let Some(deadline) = self.unsealed_at().map(|at| at + ACTIVATION_WAIT) else {
+            return;
+        };
+
+        while Instant::now() < deadline
+            && !self.keys.is_sealed()
+            && !self.node.is_active()
+            && self.is_only_voter()
+        {
+            sleep(ACTIVATION_POLL_INTERVAL).await;
+        }
+    }
+
+    fn unsealed_at(&self) -> std::sync::MutexGuard<'_, Option<Instant>> {
+        self.unsealed_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Decrypts the keyring and passes the keys and the state's revision to `accept`, retrying

@@ -157,6 +157,8 @@ impl Sealer {
             }
         })
         .await?;
+
+        self.wait_until_active().await;
         self.status()
     }
 
@@ -198,7 +200,7 @@ impl Sealer {
         error
     }
 
-    fn is_only_voter(&self) -> bool {
+    pub(super) fn is_only_voter(&self) -> bool {
         self.node.status().is_some_and(|status| {
             let voters = status.members.iter().filter(|member| member.voter);
             voters.map(|member| member.id).eq([status.id])

@@ -42,6 +42,9 @@ fn the_stanza_in_a_rejection_defines_the_same_device() {
 
         start
         enable hmac_accessor=0 2>&1 | grep -o 'audit "file".*}' >audit.hcl
+        wait_for grep -F -f audit.hcl log
+        enable mode=0640 2>&1 | grep -q 'mode: must be 0600'
+        wait_for grep 'WARN.*refused to enable an audit device.*mode: must be 0600' log
 
         start -config=audit.hcl
         enable hmac_accessor=0 >&2
