@@ -39,6 +39,14 @@ fn remove(cluster: &mut TestCluster, mount: MountId, path: &str) {
     });
 }
 
+fn rename(cluster: &mut TestCluster, mount: MountId, old: &str, new: &str) {
+    let [old, new] = [old, new].map(|path| Vec::from_iter(path.split('/')));
+    commit(cluster, |view, txn, random| {
+        let new = NamePath::new(view.barrier(), mount, &new);
+        NamePath::new(view.barrier(), mount, &old).rename(&new, view, txn, random)
+    });
+}
+
 /// Lists all names in a directory in pages of `limit`, and sorts them.
 fn list(cluster: &TestCluster, mount: MountId, directory: &str, limit: usize) -> Vec<String> {
     let segments: Vec<_> = directory
@@ -138,6 +146,43 @@ proptest! {
         }
         // No rows remain.
         prop_assert!(cluster.rows::<SecretNames>().is_empty());
+    }
+}
+
+/// Covers every pair of names, alone and beside each other name.
+#[test]
+fn a_rename_leaves_the_rows_that_removing_and_adding_leave() {
+    const NAMES: [&str; 7] = ["a", "b", "a/a", "a/b", "a/a/a", "a/a/b", "a/b/a"];
+    let mut cluster = TestCluster::new(3);
+    let mount = MountId::issue(&mut cluster.random);
+    let rows = |cluster: &TestCluster| {
+        let rows = cluster.rows::<SecretNames>().into_iter();
+        Vec::from_iter(rows.map(|row| (row.key, row.value.secret, row.value.is_directory)))
+    };
+
+    let pairs = NAMES.iter().flat_map(|old| NAMES.map(|new| (*old, new)));
+    for (old, new) in pairs {
+        for other in NAMES.into_iter().filter(|other| *other != new) {
+            let names = BTreeSet::from([old, other]);
+            let [renamed, expected] = [true, false].map(|is_atomic| {
+                names.iter().for_each(|name| add(&mut cluster, mount, name));
+
+                if is_atomic {
+                    rename(&mut cluster, mount, old, new);
+                } else {
+                    remove(&mut cluster, mount, old);
+                    add(&mut cluster, mount, new);
+                }
+                let result = rows(&cluster);
+
+                for name in walk(&mut cluster, mount, "", 100, |_| {}) {
+                    remove(&mut cluster, mount, &name);
+                }
+                result
+            });
+
+            assert!(renamed == expected, "{old} to {new}, beside {other}");
+        }
     }
 }
 

@@ -101,8 +101,19 @@ impl<'a> NamePath<'a> {
         txn: &mut Txn,
         random: &mut dyn Random,
     ) -> Result<(), NameError> {
+        self.add_from(0, view, txn, random)
+    }
+
+    /// Like [`Self::add`], for only the rows at `first_depth` and below.
+    fn add_from(
+        &self,
+        first_depth: usize,
+        view: &View<'_>,
+        txn: &mut Txn,
+        random: &mut dyn Random,
+    ) -> Result<(), NameError> {
         let barrier = view.barrier();
-        for (depth, (name, _)) in self.steps.iter().enumerate() {
+        for (depth, (name, _)) in self.steps.iter().enumerate().skip(first_depth) {
             let Some(key) = self.name_key(depth) else {
                 continue;
             };
@@ -137,13 +148,25 @@ impl<'a> NamePath<'a> {
         txn: &mut Txn,
         random: &mut dyn Random,
     ) -> Result<(), NameError> {
+        self.remove_from(0, view, txn, random).map(drop)
+    }
+
+    /// Like [`Self::remove`], for only the rows at `first_depth` and below. Returns whether the
+    /// directory above those rows loses its last name.
+    fn remove_from(
+        &self,
+        first_depth: usize,
+        view: &View<'_>,
+        txn: &mut Txn,
+        random: &mut dyn Random,
+    ) -> Result<bool, NameError> {
         let mut is_secret = true;
-        for depth in (0..self.steps.len()).rev() {
+        for depth in (first_depth..self.steps.len()).rev() {
             let Some(key) = self.name_key(depth) else {
-                break;
+                return Ok(false);
             };
             let Some(mut row) = view.get::<SecretNames>(&key)? else {
-                break;
+                return Ok(false);
             };
 
             if is_secret {
@@ -155,7 +178,7 @@ impl<'a> NamePath<'a> {
 
             if row.value.secret || row.value.is_directory {
                 txn.update::<SecretNames>(view.barrier(), &row, random)?;
-                break;
+                return Ok(false);
             }
             txn.delete::<SecretNames>(&key);
 
@@ -163,8 +186,41 @@ impl<'a> NamePath<'a> {
             let siblings = directory_range(self.mount, &key.directory);
             let left = view.scan::<SecretNames>(siblings, 2)?;
             if left.iter().any(|other| other.key != key) {
-                break;
+                return Ok(false);
             }
+        }
+
+        Ok(true)
+    }
+
+    /// Replaces this secret's name, which must exist, with `destination`.
+    ///
+    /// A view does not show its transaction's writes, so [`Self::remove`] and [`Self::add`] cannot
+    /// be combined: the first could delete a directory that the second expects to stay.
+    pub fn rename(
+        &self,
+        destination: &NamePath<'_>,
+        view: &View<'_>,
+        txn: &mut Txn,
+        random: &mut dyn Random,
+    ) -> Result<(), NameError> {
+        let pairs = self.steps.iter().zip(&destination.steps);
+        let shared = pairs.take_while(|((_, old), (_, new))| old == new).count();
+
+        // Below their shared segments, the two names have no row in common.
+        let is_emptied = self.remove_from(shared, view, txn, random)?;
+        destination.add_from(shared, view, txn, random)?;
+
+        // The shared rows stay directories, except that the last can be one of the two names.
+        let is_source = shared == self.steps.len();
+        let is_destination = shared == destination.steps.len();
+        if is_source != is_destination
+            && let Some(key) = shared.checked_sub(1).and_then(|depth| self.name_key(depth))
+            && let Some(mut row) = view.get::<SecretNames>(&key)?
+        {
+            row.value.secret = is_destination;
+            row.value.is_directory = is_source || !is_emptied;
+            txn.update::<SecretNames>(view.barrier(), &row, random)?;
         }
 
         Ok(())
