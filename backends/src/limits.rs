@@ -14,6 +14,9 @@ pub const IGNORED_NAME_CHARS_MAX: usize = 64;
 pub const KV_DETAILS_PAGE_BYTES: usize = 1 << 20;
 /// The number of names that a detailed list reads between two checks of its size.
 pub const KV_DETAILS_STEP_ROWS: usize = 16;
+/// Maximum size of the rows that a kv move writes. The rest of a transaction's 2 MiB is for its
+/// events, its idempotency record and a token's use count.
+pub const KV_MOVE_BYTES_MAX: usize = (2 << 20) - (64 << 10);
 /// Maximum length of a number in a JSON body. Numbers are preserved as digits, so their length
 /// needs a limit.
 pub const JSON_NUMBER_BYTES_MAX: usize = 256;

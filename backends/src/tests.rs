@@ -239,6 +239,13 @@ fn every_endpoint_requires_its_capability() {
                 r#"path "m/n/metadata/*" { capabilities = ["list"] }"#,
             );
         }
+        if endpoint.path.starts_with("move/") {
+            // This route also needs access to both names.
+            cluster.write_policy(
+                "default",
+                r#"path "m/n/data/*" { policy = "write" } path "m/n/metadata/*" { policy = "write" }"#,
+            );
+        }
         let data = data_without(endpoint, "");
         let mut send_with = |capabilities: &str| {
             let policy = format!("path \"{path}\" {{ capabilities = [{capabilities}] }}");

@@ -32,6 +32,8 @@ pub const LIST_BYTES_MAX: usize = 4 << 20;
 /// Maximum size of a transit response that is saved for retries. It leaves room in the transaction
 /// for the request's own writes.
 pub const SAVED_RESPONSE_BYTES_MAX: usize = TRANSACTION_BYTES_MAX / 4 * 3;
+// A dry run of a kv move never reaches the sequencer, so the backend's own limit must be the lower.
+const _: () = assert!(tenure_backends::limits::KV_MOVE_BYTES_MAX < TRANSACTION_BYTES_MAX);
 /// Maximum number of operations in an OpenAPI document, which keeps it below 4 MiB.
 pub const OPENAPI_OPERATIONS_MAX: usize = 8_000;
 /// Maximum number of pages read for one such list, or one part of it. At 500 rows each, that is a

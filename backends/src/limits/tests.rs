@@ -51,6 +51,7 @@ fn documented_data_limits_match_the_constants() {
         bytes(MOUNT_HEADERS_BYTES_MAX),
         bytes(SECRET_DATA_BYTES_MAX),
         count(KV_VERSIONS_MAX),
+        bytes(KV_MOVE_BYTES_MAX),
         count(CUBBYHOLE_SECRETS_MAX),
         bytes(CUBBYHOLE_BYTES_MAX),
         count(META_ENTRIES_MAX),

@@ -123,7 +123,7 @@ const (
 	// NOT_FOUND. There is no secret at this path.
 	ErrorReason_ERROR_REASON_SECRET_NOT_FOUND ErrorReason = 39
 	// NOT_FOUND. A kv version 2 path must start with data, metadata, delete, undelete, destroy,
-	// subkeys or config.
+	// move, subkeys or config.
 	ErrorReason_ERROR_REASON_NOT_A_VERSIONED_PATH ErrorReason = 40
 	// FAILED_PRECONDITION. The check-and-set version does not match the secret's current version.
 	ErrorReason_ERROR_REASON_CAS_MISMATCH ErrorReason = 41

@@ -26,6 +26,7 @@
 //   delete/<name>    Write {"versions"} (soft-deletes them)
 //   undelete/<name>  Write {"versions"}
 //   destroy/<name>   Write {"versions"} (removes them permanently)
+//   move/<name>      Write {"destination", "dry_run"} (renames the secret, with its history)
 //   config           Read; Write {"max_versions", "cas_required", "delete_version_after"}
 //
 // The cubbyhole engine at `cubbyhole/` gives each token private storage that no other token, not

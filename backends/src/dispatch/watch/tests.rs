@@ -265,6 +265,50 @@ fn a_version_that_is_deleted_by_time_has_one_event() {
     assert!(cluster.rows::<KvDeletions>().is_empty());
 }
 
+fn rename(cluster: &mut TestCluster, old: &str, new: &str) {
+    let path = format!("kv/move/{old}");
+    (cluster.write(&path, json!({"destination": new}))).unwrap();
+}
+
+#[test]
+fn a_move_is_one_revision_and_takes_its_timed_deletions_along() {
+    let cluster = &mut cluster(2);
+    (cluster.write("kv/config", json!({"delete_version_after": "60s"}))).unwrap();
+    put(cluster, "a", 1);
+    put(cluster, "a", 2);
+
+    let before = revision(cluster);
+    let moved = changes(cluster, |cluster| {
+        rename(cluster, "a", "b");
+        assert_eq!(revision(cluster), before + 1);
+    });
+    assert_eq!(
+        moved,
+        ["Remove a 0*", "Metadata b 0", r#"Write b 2* {"n":2}"#]
+    );
+    assert_eq!(cluster.rows::<KvDeletions>().len(), 2);
+
+    cluster.advance_seconds(60);
+    assert_eq!(changes(cluster, run_job), ["Delete b 1", "Delete b 2*"]);
+
+    let moved = changes(cluster, |cluster| rename(cluster, "b", "c"));
+    assert_eq!(moved, ["Remove b 0*", "Metadata c 0"]);
+}
+
+#[test]
+fn earlier_events_of_a_name_do_not_get_the_value_that_moved_there() {
+    let cluster = &mut cluster(2);
+    put(cluster, "a", 1);
+
+    let seen = changes(cluster, |cluster| {
+        put(cluster, "b", 2);
+        cluster.delete("kv/metadata/b").unwrap();
+        rename(cluster, "a", "b");
+    });
+
+    assert_eq!(seen[0], "Write b 1*");
+}
+
 #[test]
 fn recording_starts_with_the_raise_and_covers_earlier_deletion_times() {
     let cluster = &mut cluster(2);

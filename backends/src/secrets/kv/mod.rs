@@ -16,7 +16,10 @@ use tenure_core::{
 };
 
 pub use v1::V1;
-pub use v2::V2;
+pub use v2::{
+    V2,
+    move_access::{MOVE_REQUIREMENTS, MoveRequirement, MoveSubject},
+};
 
 use crate::{
     backend::Reply,

@@ -2,5 +2,7 @@
 
 mod input;
 mod model;
+mod move_access;
+mod rename;
 mod v1;
 mod v2;

@@ -1,6 +1,6 @@
 //! Compares kv version 2 with a simple model that stores everything in maps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use tenure_core::state::{KvMetadatas, KvVersions, SecretNames};
@@ -9,7 +9,8 @@ use crate::testing::*;
 
 #[derive(Clone, Debug)]
 /// An operation on the secret at an index into `NAMES`, which is the first field. `Versions` also
-/// has an action (0 delete, 1 undelete, 2 destroy) and a version number.
+/// has an action (0 delete, 1 undelete, 2 destroy) and a version number. `Move` has the index of
+/// the new name.
 enum Step {
     Put(u8, Option<u8>),
     Patch(u8),
@@ -17,6 +18,7 @@ enum Step {
     Versions(u8, u8, u8),
     MaxVersions(u8, u8),
     DeleteMetadata(u8),
+    Move(u8, u8),
     AdvanceTime(u8),
 }
 
@@ -31,19 +33,20 @@ struct Secret {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let name = 0..3u8;
+    let name = 0..NAMES.len() as u8;
     prop_oneof![
-        4 => (name.clone(), prop::option::of(0..4u8)).prop_map(|(name, cas)| Step::Put(name, cas)),
+        6 => (name.clone(), prop::option::of(0..4u8)).prop_map(|(name, cas)| Step::Put(name, cas)),
         2 => name.clone().prop_map(Step::Patch),
         2 => name.clone().prop_map(Step::Delete),
         8 => (name.clone(), 0..3u8, 1..4u8).prop_map(|(name, what, version)| Step::Versions(name, what, version)),
         1 => (name.clone(), 0..4u8).prop_map(|(name, max)| Step::MaxVersions(name, max)),
+        6 => (name.clone(), name.clone()).prop_map(|(old, new)| Step::Move(old, new)),
         1 => name.prop_map(Step::DeleteMetadata),
         1 => (1..100u8).prop_map(Step::AdvanceTime),
     ]
 }
 
-const NAMES: [&str; 3] = ["a", "a/b", "c/d"];
+const NAMES: [&str; 4] = ["a", "a/b", "c/d", "c/e"];
 
 fn add_version(secret: &mut Secret, data: u64) {
     secret.current += 1;
@@ -128,7 +131,48 @@ fn apply(cluster: &mut TestCluster, model: &mut BTreeMap<usize, Secret>, step: &
                 .unwrap();
             model.remove(&name);
         }
+        Step::Move(old, new) => apply_move(cluster, model, old.into(), new.into()),
         Step::AdvanceTime(seconds) => cluster.advance_seconds(seconds.into()),
+    }
+}
+
+fn apply_move(
+    cluster: &mut TestCluster,
+    model: &mut BTreeMap<usize, Secret>,
+    old: usize,
+    new: usize,
+) {
+    let expected = match (model.contains_key(&old), model.contains_key(&new)) {
+        (true, false) => "OK",
+        (false, _) if old != new => "SECRET_NOT_FOUND",
+        _ => "INVALID_ARGUMENT",
+    };
+
+    let path = format!("kv/move/{}", NAMES[old]);
+    let moved = cluster.write(&path, json!({"destination": NAMES[new]}));
+    assert_eq!(reason(moved), expected);
+
+    if expected == "OK" {
+        let secret = model.remove(&old).unwrap();
+        model.insert(new, secret);
+    }
+}
+
+fn compare_lists(cluster: &mut TestCluster, model: &BTreeMap<usize, Secret>) {
+    for directory in ["", "a/", "c/"] {
+        let below = model
+            .keys()
+            .filter_map(|index| NAMES[*index].strip_prefix(directory));
+        let entries = below.filter_map(|name| name.split_inclusive('/').next());
+
+        let listed = cluster
+            .list(&format!("kv/metadata/{directory}"))
+            .unwrap_or_default();
+        assert_eq!(
+            listed,
+            Vec::from_iter(BTreeSet::from_iter(entries)),
+            "{directory}"
+        );
     }
 }
 
@@ -179,6 +223,7 @@ proptest! {
         for (count, step) in steps.iter().enumerate() {
             apply(&mut world, &mut model, step, count as u64);
             compare(&mut world, &model);
+            compare_lists(&mut world, &model);
         }
     }
 }

@@ -8,6 +8,8 @@ mod config;
 mod data;
 mod detailed;
 mod metadata;
+pub(super) mod move_access;
+mod rename;
 mod secret;
 mod versions;
 
@@ -24,7 +26,7 @@ use crate::{
     backend::{Adapter, Availability, Backend, Endpoint, Migration, MountKind, Verb},
     fields::{
         Field,
-        FieldKind::{Bool, Duration, Map, Number, Numbers, Object},
+        FieldKind::{Bool, Duration, Map, Number, Numbers, Object, Text},
     },
     request::{Request, Scope},
     resource::Configuration,
@@ -47,6 +49,7 @@ pub static V2: Backend = Backend::new(
     "undelete/*",
     "destroy/*",
     "metadata/*",
+    "move/*",
 ]))
 .with_version(2)
 .with_watch(&WATCH)
@@ -54,7 +57,7 @@ pub static V2: Backend = Backend::new(
     ErrorKind::NotFound,
     "NOT_A_VERSIONED_PATH",
     "invalid path for kv version 2: it must start with data/, metadata/, subkeys/, \
-         detailed-metadata/, delete/, undelete/, destroy/ or config",
+         detailed-metadata/, delete/, undelete/, destroy/, move/ or config",
 ));
 
 const ENDPOINTS: &[Endpoint] = &[
@@ -149,6 +152,15 @@ const ENDPOINTS: &[Endpoint] = &[
             "Permanently destroy versions.",
         )
     },
+    Endpoint {
+        fields: &[DESTINATION, DRY_RUN],
+        ..Endpoint::new(
+            Verb::Write,
+            "move/{path...}",
+            rename::write,
+            "Rename a secret with its history. Also requires access to both names.",
+        )
+    },
     Endpoint::new(
         Verb::Read,
         "metadata/{path...}",
@@ -227,6 +239,9 @@ const DEPTH: Field = Field::new(
     "Number of nesting levels to return, or 0 for all.",
 );
 const VERSIONS: Field = Field::new("versions", Numbers, "Version numbers.").required();
+const DESTINATION: Field =
+    Field::new("destination", Text, "New name, relative to the mount.").required();
+const DRY_RUN: Field = Field::new("dry_run", Bool, "Whether to only check the move.");
 const MAX_VERSIONS: Field = Field::new(
     "max_versions",
     Number,
