@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 use serde::{Deserialize, Serialize, Serializer, de::IgnoredAny};
-use tenure_backends::{ALL, Backend};
+use tenure_backends::{ALL, Backend, json};
 use tenure_core::types::{TokenId, UnixMillis, namespace};
 
 use crate::error::printable;
@@ -250,6 +250,25 @@ impl RequestPart {
         self.is_list()
             && self.backends().any(Backend::is_watchable)
             && self.parameter("prefix").is_some()
+    }
+
+    /// Returns whether the request moves a kv secret. A record does not have the kv version, so in
+    /// version 1, this can also be a write to a secret under `move/`.
+    pub fn is_move(&self) -> bool {
+        self.mount_type == "kv" && self.operation == "update" && self.route().0 == "move"
+    }
+
+    /// Returns the new name in a move, unless the record omits it or has only its hash.
+    pub fn move_destination(&self) -> Option<String> {
+        let parameters = self.parameters.as_ref().filter(|_| self.is_move())?;
+        let name = json::scalar(tenure_json::field(parameters, "destination")?)?;
+
+        (!name.contains("hmac-sha256:")).then(|| name.into_owned())
+    }
+
+    /// Returns whether the request only checks a move.
+    pub fn is_dry_run(&self) -> bool {
+        self.is_move() && self.parameter("dry_run").and_then(json::boolean) == Some(true)
     }
 
     pub fn is_subscription(&self) -> bool {

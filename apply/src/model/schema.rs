@@ -17,12 +17,13 @@ use super::{
 pub(crate) const IDENTITY: &str = "identity";
 
 /// The segments that precede a secret's name in a kv version 2 mount.
-pub(crate) const KV_SECRET_ROUTES: [&str; 7] = [
+pub(crate) const KV_SECRET_ROUTES: [&str; 8] = [
     "data",
     "delete",
     "destroy",
     "detailed-metadata",
     "metadata",
+    "move",
     "subkeys",
     "undelete",
 ];

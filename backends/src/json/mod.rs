@@ -121,7 +121,7 @@ pub fn string(text: &str) -> Option<Cow<'_, str>> {
 }
 
 /// Returns a JSON string, number or boolean as a string.
-pub(crate) fn scalar(text: &str) -> Option<Cow<'_, str>> {
+pub fn scalar(text: &str) -> Option<Cow<'_, str>> {
     match text.bytes().next() {
         Some(b'"') => string(text),
         None | Some(b'{' | b'[' | b'n') => None,

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use tenure_backends::secrets::kv::{MOVE_REQUIREMENTS, MoveSubject};
 use tenure_core::token::matches_glob;
 
 use super::path_query::TOKEN_TARGET_PATHS;
@@ -138,6 +139,10 @@ impl GrantTracker {
             });
         }
 
+        if request.is_move() {
+            self.add_move(request, held, descendant);
+        }
+
         let is_filtered = held
             .iter()
             .filter_map(|name| self.0.get(name))
@@ -147,6 +152,27 @@ impl GrantTracker {
             self.for_each_rule(held, |rule| {
                 if rule.may_match_under(&prefix) {
                     rule.exercise(&["read", "list"]);
+                }
+            });
+        }
+    }
+
+    /// Applies the checks of a kv move on other paths, which have no record. A destination that the
+    /// record lacks may be any name.
+    fn add_move(&mut self, request: &RequestPart, held: &[String], descendant: &str) {
+        let mount = [descendant, &request.mount_point].concat();
+        let destination = request.move_destination();
+
+        for requirement in MOVE_REQUIREMENTS {
+            let is_prefix =
+                requirement.subject == MoveSubject::Destination && destination.is_none();
+            let name = destination.as_deref().unwrap_or_default();
+            let path = fold_case(&requirement.path(&mount, request.route().1, name));
+
+            self.for_each_rule(held, |rule| {
+                if matches_glob(&rule.path_glob, &path) || is_prefix && rule.may_match_under(&path)
+                {
+                    rule.exercise(&requirement.capabilities());
                 }
             });
         }
@@ -233,6 +259,42 @@ mod tests {
                     "mount_point": "kv/",
                     "mount_type": "kv",
                     "data": { "prefix": true },
+                },
+            });
+            tracker.add(&Record::parse(record.to_string().as_bytes()).unwrap());
+
+            assert_eq!(tracker.0["p"].rules[0].unused.join(" "), unused, "{rule}");
+        }
+    }
+
+    #[test]
+    fn a_move_uses_the_rules_of_both_names() {
+        for (rule, destination, unused) in [
+            ("shop/kv/data/a", "b", "create delete update"),
+            ("shop/kv/metadata/a", "b", "create update"),
+            ("shop/kv/+/b", "b", "delete read"),
+            ("shop/kv/data/c", "b", "create delete read update"),
+            ("shop/kv/data/c", "hmac-sha256:0", "delete read"),
+            ("kv/data/a", "b", "create delete read update"),
+        ] {
+            let mut tracker = GrantTracker::default();
+            let granted = vec!["create", "delete", "read", "update"];
+            let policy = tracker.0.entry("p".to_owned()).or_default();
+            policy
+                .rules
+                .push(TrackedRule::new(rule.to_owned(), granted));
+
+            let record = json!({
+                "time": "2026-01-01T00:00:00Z",
+                "type": "request",
+                "auth": { "policies": ["p"] },
+                "request": {
+                    "operation": "update",
+                    "namespace": { "id": "1", "path": "shop/" },
+                    "path": "kv/move/a",
+                    "mount_point": "kv/",
+                    "mount_type": "kv",
+                    "data": { "destination": destination },
                 },
             });
             tracker.add(&Record::parse(record.to_string().as_bytes()).unwrap());

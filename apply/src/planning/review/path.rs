@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tenure_backends::EndpointAuth;
+use tenure_backends::{EndpointAuth, secrets::kv::MOVE_REQUIREMENTS};
 use tenure_core::{
     policy::{authorized_path, is_sudo_path},
     types::Path,
@@ -57,9 +57,13 @@ pub async fn who(cluster: &dyn Cluster, path: &str, scope: Scope) -> Result<Acce
         .any(|config| config.snapshot.objects.is_empty());
     let warning = missing_mount(&configs, &pattern, path.trim_matches('/'));
     let hint = configs.iter().find_map(|config| kv_hint(config, &pattern));
+    let move_hint = configs
+        .iter()
+        .find_map(|config| move_hint(config, &pattern));
 
     let mut review = AccessReview::combine(evaluate(above, configs, &pattern));
     review.warnings.extend(hint);
+    review.warnings.extend(move_hint);
     review.warnings.extend(warning);
     if has_unreadable_ancestor {
         let advice = "an ancestor's principals can also have access; use a token that can read every ancestor, or pass -no-ancestors";
@@ -222,6 +226,27 @@ fn kv_hint(config: &NamespaceConfig, pattern: &str) -> Option<String> {
             config.path()
         )))
     })
+}
+
+/// Returns a warning if the pattern is a kv `move/` path, on which access is not enough for a move.
+fn move_hint(config: &NamespaceConfig, pattern: &str) -> Option<String> {
+    let (mount, backend, rest) = config
+        .mounts
+        .route(local_pattern(pattern, config.path())?)?;
+    let source = rest
+        .strip_prefix("move/")
+        .filter(|_| (backend.name, backend.version) == ("kv", Some(2)))?;
+
+    let mount = [config.path(), mount].concat();
+    let needs = MOVE_REQUIREMENTS.map(|requirement| {
+        let path = requirement.path(&mount, source, "DESTINATION");
+        format!("{} on {path}", requirement.capabilities().join(" and "))
+    });
+
+    Some(printable(&format!(
+        "access to move/ is not enough for a move, which can also need {}",
+        needs.join("; ")
+    )))
 }
 
 /// Returns a warning if nothing can serve the pattern. `typed` is the caller's spelling of it.

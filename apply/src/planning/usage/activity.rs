@@ -22,8 +22,11 @@ pub struct Activity {
     pub namespace: String,
     /// Its ID, which changes if it is deleted and created again. Empty if it was not found.
     pub namespace_id: String,
-    /// The recorded operation, `watch` or `subscribe`.
+    /// The recorded operation, `watch`, `subscribe` or `dry run`.
     pub operation: String,
+    /// The new name in a kv move, relative to the mount.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub destination: Option<String>,
     /// The display name of the token, with its role if it has one.
     pub caller: String,
     /// The path of the token's namespace.
@@ -50,6 +53,8 @@ impl Activity {
             operation = "watch";
         } else if request.is_subscription() {
             operation = "subscribe";
+        } else if request.is_dry_run() {
+            operation = "dry run";
         }
 
         let mut caller = auth.display_name.clone();
@@ -62,6 +67,7 @@ impl Activity {
             namespace: sanitized(&request.namespace.path),
             namespace_id: sanitized(request.namespace.id()),
             operation: sanitized(operation),
+            destination: request.move_destination().as_deref().map(sanitized),
             caller: sanitized(caller.trim()),
             caller_namespace: sanitized(&auth.namespace.path),
             entity_id: sanitized(&auth.entity_id),
@@ -102,7 +108,7 @@ fn section(record: &Record) -> Section {
         Section::Failures
     } else if request.is_directory_watch() {
         Section::Reads
-    } else if request.is_list() || request.is_subscription() || is_lookup {
+    } else if request.is_list() || request.is_subscription() || is_lookup || request.is_dry_run() {
         Section::Lists
     } else if request.operation == "read" || is_issuing_write(record) {
         Section::Reads

@@ -138,7 +138,7 @@ pub fn used(
     usage.path = path.map(sanitized);
     if filter.is_some() {
         usage.coverage.not_covered.extend([
-            "access under another path: a mount's earlier path, a snapshot, or the unwrapping of a response",
+            "access under another path: the earlier path of a mount or a secret, a snapshot, or the unwrapping of a response",
             "the secrets that an event subscription reported; events have no values, and are not recorded",
         ]);
     }

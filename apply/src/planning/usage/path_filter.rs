@@ -1,5 +1,6 @@
 //! Matches requests against the path of a secret, a directory or a pattern.
 
+use tenure_backends::secrets::kv::MOVE_REQUIREMENTS;
 use tenure_core::types::Path;
 
 use crate::{
@@ -59,7 +60,23 @@ impl PathFilter {
             || (KV_SECRET_ROUTES.contains(&route)
                 && is_match(&format!("{}{name}", request.mount_point)))
             || (is_watch && route == "metadata" && is_match(&request.with_route("data")))
+            || moved_paths(request).iter().any(|path| is_match(path))
     }
+}
+
+/// Returns the other paths that a move concerns: the secret's new path, and the API paths on which
+/// the move needs access.
+fn moved_paths(request: &RequestPart) -> Vec<String> {
+    let Some(destination) = request.move_destination() else {
+        return Vec::new();
+    };
+
+    let mount = &request.mount_point;
+    MOVE_REQUIREMENTS
+        .iter()
+        .map(|requirement| requirement.path(mount, request.route().1, &destination))
+        .chain([format!("{mount}{destination}")])
+        .collect()
 }
 
 /// Returns whether `path` is the API path of a secret under `pattern`, for any kv version 2 mount.

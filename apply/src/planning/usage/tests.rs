@@ -170,6 +170,29 @@ fn paths_match_secrets_directories_patterns_and_watches() {
 }
 
 #[test]
+fn a_move_matches_both_names_and_its_dry_run_is_no_change() {
+    let files = [(1, true), (2, false)].map(|(token, dry_run)| {
+        let data = json!({ "destination": "new/\"db\"", "dry_run": dry_run }).to_string();
+        line(token, "update", "secret/move/old/db", json!({})).replace(r#"{"prefix":true}"#, &data)
+    });
+
+    for (path, count) in [
+        ("secret/old/db", 1),
+        ("secret/data/old/db", 1),
+        ("secret/new/\"db\"", 1),
+        ("secret/data/new/", 1),
+        ("secret/other", 0),
+    ] {
+        let usage = report(&files, Some(path), None);
+        assert_eq!(
+            [usage.changes.len(), usage.lists.len()],
+            [count; 2],
+            "{path}"
+        );
+    }
+}
+
+#[test]
 fn shortened_records_make_a_report_incomplete() {
     let shortened = read(1, "a").replacen('{', r#"{"truncated":true,"#, 1);
 

@@ -144,6 +144,9 @@ fn request_row(row: &UsageRow, reused: &BTreeSet<&str>) -> Vec<String> {
     let activity = &row.activity;
 
     let mut path = activity.path.clone();
+    if let Some(destination) = &activity.destination {
+        path += &format!(" (to {destination})");
+    }
     if reused.contains(activity.namespace.as_str()) && !activity.namespace_id.is_empty() {
         path += &format!(" (namespace {})", activity.namespace_id);
     }
