@@ -15,9 +15,9 @@ use crate::{
 };
 
 /// Keys per request.
-const PAGE_ROWS: u32 = 500;
+pub(super) const PAGE_ROWS: u32 = 500;
 /// The maximum number of keys. All keys are held in memory for sorting.
-const KEYS_MAX: usize = 100_000;
+pub(super) const KEYS_MAX: usize = 100_000;
 
 /// The depth of a listing.
 #[derive(Clone, Copy, Debug)]

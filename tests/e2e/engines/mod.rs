@@ -4,6 +4,7 @@ pub mod aws;
 pub mod database;
 pub mod events;
 mod kubernetes;
+mod kv_move;
 pub mod kv_watch;
 mod mounts;
 mod pki;

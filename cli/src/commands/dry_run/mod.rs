@@ -33,7 +33,7 @@ const SUPPORTED: [(&str, &str); 12] = [
     ("tenure auth", "enable disable list tune move"),
     (
         "tenure kv",
-        "get put patch list scan delete undelete destroy enable-versioning",
+        "get put patch list scan delete undelete destroy move enable-versioning",
     ),
     ("tenure kv metadata", "get put patch delete"),
     ("tenure lease", "lookup payload renew revoke"),

@@ -8,6 +8,23 @@ use crate::{failure::Failure, namespace::split_built_in};
 
 /// Returns the policy in HCL. Fails if the path would grant access to other paths too.
 pub(super) fn render(request: &HttpRequest) -> Result<String, Failure> {
+    let mut rules = vec![own_rule(request)?];
+
+    for (path, capabilities) in &request.other_rules {
+        require_literal(path)?;
+
+        let capabilities = capabilities.join(r#"", ""#);
+        rules.push(format!(
+            "path {} {{\n  capabilities = [\"{capabilities}\"]\n}}",
+            Value::from(path.as_str())
+        ));
+    }
+
+    Ok(rules.join("\n"))
+}
+
+/// Returns the rule for the request's own path.
+fn own_rule(request: &HttpRequest) -> Result<String, Failure> {
     let literal = rule("", request)?;
 
     // Only the server knows whether the prefix is a mount, so the other rule is only suggested.
@@ -27,12 +44,7 @@ pub(super) fn render(request: &HttpRequest) -> Result<String, Failure> {
 /// Returns the rule for a request in the descendant namespace `prefix`, which may be empty.
 fn rule(prefix: &str, request: &HttpRequest) -> Result<String, Failure> {
     let path = authorized_path(&request.path);
-    if path.contains('*') || path.contains("{{") || path.split('/').any(|segment| segment == "+") {
-        return Err(Failure::local(format!(
-            "Error: no policy can match only {path:?}: *, + and {{{{ have a special meaning in \
-             policy paths"
-        )));
-    }
+    require_literal(&path)?;
 
     let capabilities = match request.operation {
         Operation::Read => r#""read""#,
@@ -59,6 +71,18 @@ fn rule(prefix: &str, request: &HttpRequest) -> Result<String, Failure> {
     Ok(format!(
         "{note}path {path} {{\n  capabilities = [{capabilities}{sudo}]\n}}"
     ))
+}
+
+/// Fails if a rule for `path` would match other paths too.
+fn require_literal(path: &str) -> Result<(), Failure> {
+    if path.contains('*') || path.contains("{{") || path.split('/').any(|segment| segment == "+") {
+        return Err(Failure::local(format!(
+            "Error: no policy can match only {path:?}: *, + and {{{{ have a special meaning in \
+             policy paths"
+        )));
+    }
+
+    Ok(())
 }
 
 fn requires_sudo(request: &HttpRequest) -> bool {

@@ -26,6 +26,8 @@ pub(crate) struct HttpRequest {
     pub(super) body: Option<String>,
     /// Whether the body requires `sudo`, even if the path does not.
     pub(super) requires_sudo: bool,
+    /// The other paths on which the request needs access, each with the capabilities.
+    pub(super) other_rules: Vec<(String, Vec<&'static str>)>,
     /// The MFA methods and codes of a login.
     pub(super) mfa_codes: Vec<(String, Secret)>,
 }
@@ -39,6 +41,7 @@ impl HttpRequest {
             query: Vec::new(),
             body: None,
             requires_sudo: false,
+            other_rules: Vec::new(),
             mfa_codes: Vec::new(),
         }
     }
@@ -68,6 +71,11 @@ impl HttpRequest {
 
     pub(crate) fn with_mfa_codes(mut self, codes: Vec<(String, Secret)>) -> Self {
         self.mfa_codes = codes;
+        self
+    }
+
+    pub(crate) fn with_other_rules(mut self, rules: Vec<(String, Vec<&'static str>)>) -> Self {
+        self.other_rules = rules;
         self
     }
 

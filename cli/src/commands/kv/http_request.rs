@@ -2,6 +2,7 @@
 //! engine's version, so the mount is still looked up on the server.
 
 use serde_json::json;
+use tenure_backends::secrets::kv::MOVE_REQUIREMENTS;
 
 use super::{
     super::{
@@ -15,6 +16,7 @@ use super::{
     location::{PathArgs, version_body},
     metadata::MetadataCommand,
     patch::PatchMethod,
+    rename::MoveArgs,
 };
 use crate::{data_input, failure::Failure};
 
@@ -65,6 +67,7 @@ pub(crate) async fn translate(
             versioned_path(&args.path, "destroy", context).await?,
             args.versions,
         ),
+        KvCommand::Move(args) => translate_move(&args, context).await?,
         KvCommand::EnableVersioning(args) => HttpRequest::write(
             format!("sys/mounts/{}/tune", args.path.trim_matches('/')),
             json!({ "options": { "version": "2" } }),
@@ -72,6 +75,24 @@ pub(crate) async fn translate(
         KvCommand::Metadata(command) => translate_metadata(&command, context).await?,
         KvCommand::Rollback(_) | KvCommand::Watch(_) => return Err(unsupported("this command")),
     })
+}
+
+async fn translate_move(
+    args: &MoveArgs,
+    context: &mut Context<'_>,
+) -> Result<HttpRequest, Failure> {
+    if args.is_directory()? {
+        return Err(unsupported("a directory, which takes several requests"));
+    }
+
+    let (source, destination) = args.resolve(context).await?;
+    let rules = MOVE_REQUIREMENTS.iter().map(|requirement| {
+        let path = requirement.path(&source.mount, &source.name, &destination);
+        (path, requirement.capabilities())
+    });
+
+    let body = json!({ "destination": destination, "dry_run": args.dry_run.then_some(true) });
+    Ok(HttpRequest::write(source.path("move"), body).with_other_rules(rules.collect()))
 }
 
 async fn translate_metadata(

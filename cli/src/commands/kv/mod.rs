@@ -7,6 +7,8 @@ mod location;
 mod metadata;
 mod patch;
 mod put;
+mod rename;
+mod rename_plan;
 mod versions;
 mod watch;
 
@@ -47,6 +49,9 @@ pub(crate) enum KvCommand {
     Destroy(versions::VersionsArgs),
     /// Copy an older version of a secret to a new version
     Rollback(get::RollbackArgs),
+    /// Rename a secret or a directory, with all versions and metadata
+    #[command(after_help = rename::HELP)]
+    Move(rename::MoveArgs),
     /// Upgrade a version 1 engine to version 2, keeping its secrets
     EnableVersioning(MountArgs),
     /// Read and update the metadata of a secret
@@ -77,6 +82,7 @@ pub(crate) async fn run(command: KvCommand, context: &mut Context<'_>) -> Result
         KvCommand::Undelete(args) => versions::run("undelete", args, context).await,
         KvCommand::Destroy(args) => versions::run("destroy", args, context).await,
         KvCommand::Rollback(args) => get::rollback(args, context).await,
+        KvCommand::Move(args) => rename::run(args, context).await,
         KvCommand::EnableVersioning(args) => enable_versioning(args, context).await,
         KvCommand::Metadata(command) => metadata::run(command, context).await,
     }

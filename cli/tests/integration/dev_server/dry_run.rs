@@ -35,7 +35,9 @@ kv destroy -versions=1 kv/a
 kv metadata put -max-versions=5 -custom-metadata=a=b kv/a
 kv metadata patch -remove-custom-metadata=a -delete-version-after=1h kv/a
 kv metadata get kv/a
-kv metadata delete kv/a
+kv move -dry-run kv/a kv/c
+kv move kv/a kv/c
+kv metadata delete kv/c
 secrets tune -default-lease-ttl=1m -listing-visibility=unauth kv
 secrets move kv old
 secrets list

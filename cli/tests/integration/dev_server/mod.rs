@@ -7,6 +7,7 @@ mod dry_run;
 mod exposure;
 mod files;
 mod input;
+mod kv_move;
 mod marker_key;
 mod mfa;
 mod migrate;
