@@ -195,6 +195,34 @@ test("secrets: history shows diffs, and rolls back, deletes, undeletes and destr
   await assert.rejects(t.cluster.read("secret/metadata/history"), /404/);
 });
 
+test("secrets: a rename keeps the history, and never overwrites", {}, async (t) => {
+  await put(t, "team/rename/old", { password: "first" });
+  await put(t, "team/rename/old", { password: "second" });
+  await put(t, "team/rename/taken", { password: "other" });
+
+  const member = await t.member("secrets/secret/team/rename/old");
+  await control(member, "Reveal password").waitFor();
+  assert.equal(await control(member, "Rename").count(), 0);
+
+  const page = await t.admin("secrets/secret/team/rename/old");
+  const dialog = page.getByRole("dialog");
+  await control(page, "Rename").click();
+  await see(dialog, "Policies and clients do not follow the name");
+
+  await field(page, "New name").fill("team/rename/taken");
+  await control(dialog, "Rename").click();
+  await see(dialog, "already exists");
+  await t.inspect(page, "secret-rename");
+  assert.deepEqual(await get(t, "team/rename/taken"), { password: "other" });
+
+  await field(page, "New name").fill("team/rename/50% #new");
+  await confirm(page, "Rename");
+  await page.getByRole("heading", { name: "50% #new" }).waitFor();
+  await see(page, "Version 2");
+  await assert.rejects(t.cluster.read("secret/metadata/team/rename/old"), /404/);
+  await see(member, "There is no secret at this path");
+});
+
 test("secrets: markup and special characters stay text in names, values, metadata and errors", {}, async (t) => {
   const folder = `odd/50% #1? "a" 'b' %2F+&=$(id)`;
   const name = `${folder}/${MARKUP}`;

@@ -24,7 +24,7 @@ import {
   mergeFields,
   toDraft,
 } from "./fields";
-import { type KvPath, sameState, type Secret, writeSecret } from "./kv";
+import { type KvPath, nameProblem, sameState, type Secret, writeSecret } from "./kv";
 
 const putCommand = (path: KvPath, version: number | undefined, patches = false) =>
   cli(
@@ -42,9 +42,7 @@ export function NewSecret({ folder }: { folder: KvPath }) {
   const action = useAction();
   const path = folder.child(name);
   const fields = fromDrafts(drafts);
-  const nameProblem = /^\/|\/\/|\/$/.test(name)
-    ? "A name cannot start or end with a slash, or have two in a row."
-    : undefined;
+  const problem = nameProblem(name);
   useUnsavedWarning(fields.size > 0);
   const create = async () => {
     const blind = !path.versioned && !(await loadCan([path.full]))(path.full, "read");
@@ -55,7 +53,7 @@ export function NewSecret({ folder }: { folder: KvPath }) {
     toast(`${blind ? "Saved" : "Created"} ${path.full}`);
     navigate(path.href(), { replace: true });
   };
-  const valid = !nameProblem && isValid(drafts);
+  const valid = !problem && isValid(drafts);
   return (
     <Page title="New secret" crumbs={folder.child("new").crumbs()}>
       <Form onSubmit={() => valid && action.run(create)}>
@@ -63,7 +61,7 @@ export function NewSecret({ folder }: { folder: KvPath }) {
           <TextField
             label="Name"
             hint={`Under ${folder.full}. Slashes create folders.`}
-            error={nameProblem}
+            error={problem}
             value={name}
             onInput={(changed) => setState({ name: changed, drafts })}
             checkSpaces

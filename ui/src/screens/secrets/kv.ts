@@ -52,7 +52,7 @@ export class KvPath {
   }
 
   /** Returns the API path, which has `endpoint` as a segment in kv version 2. */
-  api(endpoint: "data" | "metadata" | "detailed-metadata" | "delete" | "undelete" | "destroy"): string {
+  api(endpoint: "data" | "metadata" | "detailed-metadata" | "delete" | "undelete" | "destroy" | "move"): string {
     return this.versioned ? `${this.mount.path}${endpoint}/${this.name}` : this.full;
   }
 
@@ -65,6 +65,10 @@ export class KvPath {
     return parent ? [...parent.crumbs(), [parent.title.slice(0, -1), parent.href()]] : [["Secrets", href("secrets")]];
   }
 }
+
+/** Returns why a typed name is not that of a secret, if it is not. */
+export const nameProblem = (name: string) =>
+  /^\/|\/\/|\/$/.test(name) ? "A name cannot start or end with a slash, or have two in a row." : undefined;
 
 export const holdsSecrets = (mount: Mount) => mount.type === "kv" || mount.type === "cubbyhole";
 

@@ -16,6 +16,7 @@ import { displayText, type Fields, isString } from "./fields";
 import { History } from "./history";
 import { type KvPath, type Metadata, readMetadata, readSecret, type Secret } from "./kv";
 import { MetadataTab } from "./metadata";
+import { mayRename, RenameDialog } from "./rename-dialog";
 import { type VersionAction, VersionDialog } from "./version-dialogs";
 import { useKvWatch } from "./watch";
 
@@ -30,7 +31,7 @@ interface State {
 
 async function loadState(path: KvPath, version: number | undefined, signal: AbortSignal): Promise<State> {
   const can = await loadCan(
-    (["data", "metadata", "delete", "undelete", "destroy"] as const).map((endpoint) => path.api(endpoint)),
+    (["data", "metadata", "delete", "undelete", "destroy", "move"] as const).map((endpoint) => path.api(endpoint)),
   );
   const [secret, metadata] = await Promise.all([
     can(path.api("data"), "read") ? readSecret(path, version, signal) : undefined,
@@ -161,6 +162,7 @@ export function SecretPage({ path, query }: { path: KvPath; query: URLSearchPara
     if ((events.length > 0 || stateComplete) && !unchanged) reload();
   });
   const [action, setAction] = useState<VersionAction>();
+  const [renaming, setRenaming] = useState(false);
   const closeDialog = () => {
     setAction(undefined);
     loaded.reload();
@@ -186,6 +188,7 @@ export function SecretPage({ path, query }: { path: KvPath; query: URLSearchPara
           Delete
         </Button>
       )}
+      {metadata && mayRename(path, can) && <Button onClick={() => setRenaming(true)}>Rename</Button>}
       {!secret && mayPatch && (
         <Button variant={mayPut ? undefined : "primary"} icon="edit" href={path.href({ tab: "edit", patch: 1 })}>
           Change fields
@@ -253,6 +256,7 @@ export function SecretPage({ path, query }: { path: KvPath; query: URLSearchPara
       )}
       <Async state={loaded}>{content}</Async>
       {action && <VersionDialog path={path} action={action} onClose={closeDialog} />}
+      {renaming && <RenameDialog path={path} onClose={() => setRenaming(false)} />}
     </Page>
   );
 }
