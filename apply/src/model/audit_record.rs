@@ -263,7 +263,10 @@ impl RequestPart {
         let parameters = self.parameters.as_ref().filter(|_| self.is_move())?;
         let name = json::scalar(tenure_json::field(parameters, "destination")?)?;
 
-        (!name.contains("hmac-sha256:")).then(|| name.into_owned())
+        let is_hash = name.split_once("hmac-sha256:").is_some_and(|(_, digest)| {
+            digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit())
+        });
+        (!is_hash).then(|| name.into_owned())
     }
 
     /// Returns whether the request only checks a move.

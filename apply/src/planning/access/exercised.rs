@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use tenure_backends::secrets::kv::{MOVE_REQUIREMENTS, MoveSubject};
+use tenure_backends::secrets::kv::MOVE_REQUIREMENTS;
 use tenure_core::token::matches_glob;
 
 use super::path_query::TOKEN_TARGET_PATHS;
@@ -164,8 +164,7 @@ impl GrantTracker {
         let destination = request.move_destination();
 
         for requirement in MOVE_REQUIREMENTS {
-            let is_prefix =
-                requirement.subject == MoveSubject::Destination && destination.is_none();
+            let is_prefix = requirement.subject.is_destination() && destination.is_none();
             let name = destination.as_deref().unwrap_or_default();
             let path = fold_case(&requirement.path(&mount, request.route().1, name));
 
@@ -269,12 +268,19 @@ mod tests {
 
     #[test]
     fn a_move_uses_the_rules_of_both_names() {
+        let hashed = format!("hmac-sha256:{:064x}", 0);
+
         for (rule, destination, unused) in [
             ("shop/kv/data/a", "b", "create delete update"),
             ("shop/kv/metadata/a", "b", "create update"),
             ("shop/kv/+/b", "b", "delete read"),
             ("shop/kv/data/c", "b", "create delete read update"),
-            ("shop/kv/data/c", "hmac-sha256:0", "delete read"),
+            ("shop/kv/data/c", &hashed, "delete read"),
+            (
+                "shop/kv/data/c",
+                "hmac-sha256:0",
+                "create delete read update",
+            ),
             ("kv/data/a", "b", "create delete read update"),
         ] {
             let mut tracker = GrantTracker::default();

@@ -159,7 +159,8 @@ impl MovePlan {
             None => Ok(()),
             Some(written) => Err(Failure::rejected(format!(
                 "Error: {mount}/{name}/{written} was written during the move. A client may still \
-                 use the old paths."
+                 use the old paths. If that secret was already moved, write its new value to the new \
+                 path, and remove it with `tenure kv metadata delete`."
             ))),
         }
     }

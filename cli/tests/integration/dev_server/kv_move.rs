@@ -46,6 +46,19 @@ fn a_directory_is_previewed_and_moved() {
 }
 
 #[test]
+fn a_dry_run_in_the_url_moves_nothing() {
+    let server = server_with("old");
+
+    let response = server.run(
+        r#"curl -s -H "X-Vault-Token: $TENURE_TOKEN" -d '{"destination": "new"}' \
+             "$TENURE_ADDR/v1/secret/move/old?dry_run=true""#,
+    );
+
+    assert!(response.contains("must be in the body"), "{response}");
+    assert_eq!(names(&server), "old");
+}
+
+#[test]
 fn every_objection_is_listed_before_anything_moves() {
     let server = server_with("team/a team/b team/c crew/b");
     let token = server.token_with_policy(

@@ -64,6 +64,11 @@ impl QueryParams {
         self.first(field.name).filter(|value| !value.is_empty())
     }
 
+    /// Returns whether the query has a parameter, even if it is that of a write.
+    pub fn has(&self, name: &str) -> bool {
+        self.pairs.iter().any(|(sent, _)| sent == name)
+    }
+
     /// Returns whether a boolean parameter is present and true.
     pub fn is_true(&self, name: &str) -> bool {
         self.first(name).and_then(json::boolean) == Some(true)

@@ -142,6 +142,34 @@ fn undelete_is_required_only_while_a_version_can_be_restored() {
 }
 
 #[test]
+fn a_move_does_not_escape_the_mounts_retention() {
+    let (mut cluster, token) = cluster_with_secret();
+    let policy = wildcard_except("kv/undelete/new");
+    let timed = json!({"delete_version_after": "1h"});
+    cluster.write("kv/config", timed).unwrap();
+
+    let moved = move_with(&mut cluster, &token, &policy);
+    assert_eq!(reason(moved), "PERMISSION_DENIED");
+
+    let versions = json!({"versions": [2]});
+    cluster.write("kv/destroy/old", versions).unwrap();
+    put(&mut cluster, "old", "deleted in an hour");
+
+    move_with(&mut cluster, &token, &policy).unwrap();
+}
+
+#[test]
+fn a_misspelled_dry_run_moves_nothing() {
+    let (mut cluster, _) = cluster_with_secret();
+
+    let body = json!({"destination": "new", "dry-run": true});
+    let error = cluster.write("kv/move/old", body).unwrap_err().to_string();
+
+    assert!(error.contains("spelling of dry_run"), "{error}");
+    cluster.read("kv/data/old").unwrap();
+}
+
+#[test]
 fn a_denial_does_not_reveal_whether_a_name_exists() {
     for denied in ["kv/data/old", "kv/data/new"] {
         let mut cluster = TestCluster::with_kv(1, 2);

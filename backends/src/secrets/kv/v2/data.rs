@@ -207,7 +207,7 @@ fn cas(request: &Request<'_>) -> Result<Option<u64>, RequestError> {
 
 /// Returns the time after which a new version is deleted: the shorter of the secret's and the
 /// mount's setting, unless the mount disables deletion.
-fn delete_after(config: &KvConfigRecord, secret_ttl: Option<Ttl>) -> Option<Ttl> {
+pub(super) fn delete_after(config: &KvConfigRecord, secret_ttl: Option<Ttl>) -> Option<Ttl> {
     match (config.delete_after, secret_ttl) {
         _ if config.keeps_versions => None,
         (Some(mount), Some(secret_ttl)) => Some(mount.min(secret_ttl)),

@@ -30,6 +30,7 @@ use crate::{
     },
     request::{Request, Scope},
     resource::Configuration,
+    unsupported::Unsupported,
     watch::WatchSupport,
 };
 
@@ -154,6 +155,7 @@ const ENDPOINTS: &[Endpoint] = &[
     },
     Endpoint {
         fields: &[DESTINATION, DRY_RUN],
+        unsupported: &[MISSPELLED_DRY_RUN],
         ..Endpoint::new(
             Verb::Write,
             "move/{path...}",
@@ -241,6 +243,10 @@ const DEPTH: Field = Field::new(
 const VERSIONS: Field = Field::new("versions", Numbers, "Version numbers.").required();
 const DESTINATION: Field =
     Field::new("destination", Text, "New name, relative to the mount.").required();
+const MISSPELLED_DRY_RUN: Unsupported = Unsupported::rejected(
+    &["dry-run", "dryrun", "dryRun", "DryRun"],
+    "this spelling of dry_run",
+);
 const DRY_RUN: Field = Field::new("dry_run", Bool, "Whether to only check the move.");
 const MAX_VERSIONS: Field = Field::new(
     "max_versions",

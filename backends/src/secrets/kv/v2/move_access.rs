@@ -26,6 +26,18 @@ pub enum MoveSubject {
     SourceWithDeletedVersion,
     /// The new name.
     Destination,
+    /// The new name, if the secret has a version that outlives the mount's `delete_version_after`.
+    DestinationWithLongLivedVersion,
+}
+
+impl MoveSubject {
+    /// Returns whether this is the new name.
+    pub fn is_destination(self) -> bool {
+        matches!(
+            self,
+            Self::Destination | Self::DestinationWithLongLivedVersion
+        )
+    }
 }
 
 /// The operations that policies must allow on one path.
@@ -40,13 +52,19 @@ pub struct MoveRequirement {
 }
 
 /// Everything that a move requires besides `update` on its own path.
-pub const MOVE_REQUIREMENTS: [MoveRequirement; 5] = [
+pub const MOVE_REQUIREMENTS: [MoveRequirement; 6] = [
     MoveRequirement::new(MoveSubject::Source, "data", &[Read]),
     MoveRequirement::new(MoveSubject::Source, "metadata", &[Read, Delete]),
     // The caller could otherwise restore the version under the new name, and read it there.
     MoveRequirement::new(MoveSubject::SourceWithDeletedVersion, "undelete", &[Update]),
     MoveRequirement::new(MoveSubject::Destination, "data", &[Create, Update]),
     MoveRequirement::new(MoveSubject::Destination, "metadata", &[Create, Update]),
+    // A copy would be deleted in time, and only an undelete could prevent that.
+    MoveRequirement::new(
+        MoveSubject::DestinationWithLongLivedVersion,
+        "undelete",
+        &[Update],
+    ),
 ];
 
 impl MoveRequirement {
@@ -64,9 +82,10 @@ impl MoveRequirement {
 
     /// Returns the logical path for a move between two names in `mount`.
     pub fn path(&self, mount: &str, source: &str, destination: &str) -> String {
-        let name = match self.subject {
-            MoveSubject::Source | MoveSubject::SourceWithDeletedVersion => source,
-            MoveSubject::Destination => destination,
+        let name = if self.subject.is_destination() {
+            destination
+        } else {
+            source
         };
 
         format!("{}/{}/{name}", mount.trim_end_matches('/'), self.route)
@@ -151,6 +170,9 @@ fn explain(error: TokenError, subject: MoveSubject) -> RequestError {
 
     let request = match subject {
         MoveSubject::SourceWithDeletedVersion => "moving a secret with a deleted version",
+        MoveSubject::DestinationWithLongLivedVersion => {
+            "moving a version that outlives the mount's delete_version_after"
+        }
         MoveSubject::Source | MoveSubject::Destination => "a move",
     };
     let message = format!(

@@ -12,8 +12,9 @@ use tenure_core::{
 
 use super::{
     DESTINATION, DRY_RUN, VersionedSecret,
+    data::delete_after,
     move_access::{MoveAuthorizer, MoveSubject},
-    secret_path,
+    secret_path, stored_config,
 };
 use crate::{backend::Reply, errors::NOT_FOUND, limits::KV_MOVE_BYTES_MAX, request::Request};
 
@@ -44,7 +45,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         return Err(RequestError::argument(
             DESTINATION.name,
             "a secret with this name already exists, even if it has no readable version; choose \
-             another name",
+             another name, or merge the two secrets and delete the source",
         ));
     }
 
@@ -53,6 +54,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     copy(request, &secret, &new_path)?;
     record_arrival(request, &secret, &destination)?;
 
+    // The transaction holds only this handler's writes.
     if is_dry_run {
         request.txn = Txn::default();
     }
@@ -86,7 +88,22 @@ fn load_source(request: &Request<'_>, destination: &Path) -> Result<VersionedSec
         authorizer.require(MoveSubject::SourceWithDeletedVersion)?;
     }
 
+    if outlives_a_copy(request, &secret)? {
+        authorizer.require(MoveSubject::DestinationWithLongLivedVersion)?;
+    }
+
     Ok(secret)
+}
+
+/// Returns whether a version stays readable for longer than the mount allows for a new one.
+fn outlives_a_copy(request: &Request<'_>, secret: &VersionedSecret) -> Result<bool, RequestError> {
+    let Some(ttl) = delete_after(&stored_config(request)?, None) else {
+        return Ok(false);
+    };
+
+    let deletion = request.context.now.saturating_add(ttl);
+    let mut versions = secret.record.versions.iter();
+    Ok(versions.any(|info| info.is_readable(deletion)))
 }
 
 /// Writes the secret's rows under the new name. Ciphertext is bound to its key, so each version is

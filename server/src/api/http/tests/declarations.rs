@@ -67,7 +67,8 @@ fn routes_read_exactly_their_declared_fields() {
     let names = all_fields
         .flat_map(Field::spellings)
         .map(|field| field.name);
-    let names = std::collections::BTreeSet::from_iter(names);
+    // An invalid `Backup` causes a warning instead of the error that shows whether a field is read.
+    let names = std::collections::BTreeSet::from_iter(names.filter(|name| *name != "Backup"));
     assert!(names.len() > 80, "{}", names.len());
     for entry in writes() {
         for (object, declared) in objects(entry) {
