@@ -179,7 +179,8 @@ fn check_owner(path: &Path, trusted: &[u32]) -> io::Result<()> {
 
     let message = format!(
         "{} belongs to user {owner}, who does not run Tenure, and other users can write to its \
-         directory; remove it, change its owner, or give Tenure a directory of its own",
+         directory; if Tenure wrote it as that user, change its owner, and otherwise give Tenure a \
+         directory of its own",
         path.display()
     );
     Err(io::Error::new(ErrorKind::PermissionDenied, message))

@@ -153,7 +153,7 @@ class Ownership(ContainerTest):
         self.assertEqual([(data / name).stat().st_uid for name in ("node", "store/node", "keys")], [100, 100, 4321])
 
     def test_an_entry_of_another_user_stops_the_server(self):
-        data = self.shared_directory(node=4321)
+        data = self.shared_directory(log=4321)
 
         with self.assertRaisesRegex(CommandError, "belongs to user 4321"):
             run_once(LOCAL_CONFIG, f"--volume={data}:/vault/data", IMAGE, "server")

@@ -36,7 +36,8 @@ impl Failure {
     }
 }
 
-/// Sends a request, and retries it as far as its mode allows. Logs a final failure.
+/// Sends a request, and retries it as far as its mode allows. Logs a final failure. `calls.rs` sends
+/// `HttpMode::Kubernetes` elsewhere, so that mode has only the strictest rules here.
 pub async fn send(call: &OutboundCall, deadline: Instant) -> HttpResult {
     let result = send_with_retries(call, deadline).await;
     result.map_err(|failure| log_failure(call, failure.error))

@@ -150,6 +150,7 @@ pub(super) async fn send_for_handler(call: &OutboundCall, deadline: Instant) -> 
                 408 | 500.. => is_read && backoff.wait().await,
                 _ => false,
             },
+            Err(error) if error.is_too_large => false,
             Err(error) => (is_read || !error.was_sent) && backoff.wait().await,
         };
 
