@@ -21,6 +21,7 @@ mod report;
 mod request;
 mod runs;
 mod sample;
+mod slow_fsync;
 mod system;
 mod tenure;
 mod workload;

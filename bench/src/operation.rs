@@ -34,3 +34,12 @@ pub enum TargetNode {
     /// One standby.
     Standby,
 }
+
+impl fmt::Display for TargetNode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Active => "active",
+            Self::Standby => "standby",
+        })
+    }
+}

@@ -21,7 +21,7 @@ use tenure_tests::{
 
 pub use self::certificates::Certificates;
 use self::config::{AUDIT_LOG, NodeConfig};
-use crate::{http_client::HttpEndpoint, request::string_at};
+use crate::{http_client::HttpEndpoint, operation::TargetNode, request::string_at};
 
 const NODES: usize = 3;
 /// Timeout for each startup step. An OpenBao node becomes a voter 10 to 15 seconds after it joins.
@@ -226,13 +226,26 @@ impl Cluster {
     /// # Errors
     /// Fails if no node becomes active.
     pub async fn active(&self) -> Outcome<&Node> {
-        wait_until("a node is active", STARTUP_TIMEOUT, async || {
+        self.node(TargetNode::Active).await
+    }
+
+    /// Returns the active node or a standby.
+    ///
+    /// # Errors
+    /// Fails if no node takes that role.
+    pub async fn node(&self, target: TargetNode) -> Outcome<&Node> {
+        let status = match target {
+            TargetNode::Active => 200,
+            TargetNode::Standby => 429,
+        };
+
+        wait_until("a node has the role", STARTUP_TIMEOUT, async || {
             for node in &self.nodes {
-                if node.health().await? == 200 {
+                if node.health().await? == status {
                     return Ok(node);
                 }
             }
-            Err(format!("{} has no active node", self.product.name()))
+            Err(format!("{} has no {target} node", self.product.name()))
         })
         .await
     }

@@ -5,7 +5,7 @@ use std::{num::NonZeroUsize, path::PathBuf, time::Duration};
 use clap::ValueEnum;
 use tenure_tests::server_cluster::{Outcome, tenure_binary};
 
-use super::grpc;
+use super::{grpc, slow_disk};
 use crate::{
     closed_loop::Window,
     http_cluster::{Product, Program},
@@ -23,6 +23,8 @@ pub enum Table {
     Grpc,
     /// `tenure agent` beside `bao agent`
     Agent,
+    /// Token creation with 2 ms for each fsync, beside OpenBao, Vault and etcd
+    SlowDisk,
 }
 
 impl Table {
@@ -31,6 +33,7 @@ impl Table {
             Self::Production => names::<production::Workload>(),
             Self::HotToken => names::<workload::Workload>(),
             Self::Grpc => names::<grpc::Row>(),
+            Self::SlowDisk => names::<slow_disk::Row>(),
             // This table is measured as a whole.
             Self::Agent => vec![name(&self)],
         }
@@ -89,7 +92,7 @@ pub struct Arguments {
     /// Number of services in the production table
     #[arg(long, default_value = "2000")]
     pub services: NonZeroUsize,
-    /// Number of concurrent clients in the other tables
+    /// Number of concurrent clients in the hot-token, grpc and agent tables
     #[arg(long, default_value = "64")]
     pub clients: NonZeroUsize,
     /// Numbers of cached leases at which to measure the agents' memory, in increasing order
@@ -115,6 +118,10 @@ impl Arguments {
 
         let mut tables = self.tables.clone();
         tables.retain(|table| table.row_names().iter().any(|row| self.selects(row)));
+
+        // The disk stays slow once that table has run.
+        tables.sort_by_key(|table| *table == Table::SlowDisk);
+        tables.dedup();
         Ok(tables)
     }
 
@@ -131,8 +138,18 @@ impl Arguments {
 
     /// Returns Tenure, and then the available peers that serve the same HTTP API.
     pub(super) fn http_servers(&self) -> Outcome<Vec<Program>> {
+        let mut servers = vec![Program {
+            product: Product::Tenure,
+            path: tenure_binary()?,
+        }];
+        servers.extend(self.http_peers());
+
+        Ok(servers)
+    }
+
+    /// Returns the available peers that serve Tenure's HTTP API.
+    pub(super) fn http_peers(&self) -> Vec<Program> {
         let paths = [
-            (Product::Tenure, Some(tenure_binary()?)),
             (Product::OpenBao, self.openbao.clone()),
             (Product::Vault, self.vault.clone()),
         ];
@@ -140,7 +157,7 @@ impl Arguments {
         let programs = paths
             .into_iter()
             .filter_map(|(product, path)| path.map(|path| Program { product, path }));
-        Ok(programs.collect())
+        programs.collect()
     }
 
     /// Returns a window with a warm-up of 20%.

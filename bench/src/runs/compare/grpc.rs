@@ -45,8 +45,7 @@ impl Row {
 impl fmt::Display for Row {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.unary_call() {
-            Some((operation, TargetNode::Active)) => write!(f, "{operation}, active"),
-            Some((operation, TargetNode::Standby)) => write!(f, "{operation}, standby"),
+            Some((operation, node)) => write!(f, "{operation}, {node}"),
             None => f.write_str("lease renewals on streams"),
         }
     }

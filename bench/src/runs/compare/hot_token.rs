@@ -40,7 +40,8 @@ pub async fn run(arguments: &Arguments, dir: &Path, report: &mut Report) -> Outc
         .await
 }
 
-async fn start(server: &Program, dir: &Path) -> Outcome<(Cluster, Fixture)> {
+/// Starts a cluster, and sets it up for the workloads.
+pub async fn start(server: &Program, dir: &Path) -> Outcome<(Cluster, Fixture)> {
     let cluster = Cluster::start(server, dir, None).await?;
     let endpoint = &cluster.active().await?.api;
 

@@ -6,6 +6,7 @@ mod comparison;
 mod grpc;
 mod hot_token;
 mod production;
+mod slow_disk;
 
 use std::path::Path;
 
@@ -42,6 +43,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             Table::HotToken => hot_token::run(&arguments, temp.path(), &mut report).await?,
             Table::Grpc => grpc::run(&arguments, temp.path(), &mut report).await?,
             Table::Agent => agent::run(&arguments, temp.path(), &mut report).await?,
+            Table::SlowDisk => slow_disk::run(&arguments, temp.path(), &mut report).await?,
         }
     }
 
