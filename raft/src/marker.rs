@@ -11,6 +11,7 @@
 use std::{io, path::Path};
 
 use fs_err::{File, OpenOptions, os::unix::fs::FileExt};
+use tenure_platform::blocking::simulated_fsync;
 
 use crate::{
     files,
@@ -74,6 +75,9 @@ impl Marker {
     /// alone cannot cause.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
+        // A killed process may have left the newer slot unsynced, and the next write replaces the other.
+        file.sync_data()?;
+
         Self::from_file(file, path)
     }
 
@@ -122,24 +126,25 @@ impl Marker {
         self.mark
     }
 
-    /// Durably stores `mark`. Does nothing if it is unchanged.
-    pub fn set(&mut self, mark: Mark) -> io::Result<()> {
+    /// Durably stores `mark`. Does nothing if it is unchanged. Blocks, and suspends only in a simulation.
+    pub async fn set(&mut self, mark: Mark) -> io::Result<()> {
         if mark == self.mark {
             return Ok(());
         }
-        self.write(mark)
+        self.write(mark).await
     }
 
     /// Stores the current mark in the other slot too, so that no damage can bring back an older one.
-    pub(crate) fn duplicate(&mut self) -> io::Result<()> {
-        self.write(self.mark)
+    pub(crate) async fn duplicate(&mut self) -> io::Result<()> {
+        self.write(self.mark).await
     }
 
-    fn write(&mut self, mark: Mark) -> io::Result<()> {
+    async fn write(&mut self, mark: Mark) -> io::Result<()> {
         let sequence = self.sequence + 1;
         self.file
             .write_all_at(&encode(sequence, &mark), (sequence % 2) * SLOT_STRIDE_BYTES)?;
         fail::fail_point!("marker::before_sync");
+        simulated_fsync().await;
         // The file is preallocated, so its metadata does not change and `sync_data` is enough.
         self.file.sync_data()?;
         self.sequence = sequence;
@@ -230,18 +235,18 @@ mod tests {
         }
     }
 
-    #[test]
-    fn reopen_returns_last_mark() {
+    #[tokio::test]
+    async fn reopen_returns_last_mark() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("marker");
         let mut marker = Marker::create(&path).unwrap();
         assert_eq!(Marker::open(&path).unwrap().mark(), Mark::default());
         for index in 1..6 {
-            marker.set(mark(index)).unwrap();
+            marker.set(mark(index)).await.unwrap();
             assert_eq!(Marker::open(&path).unwrap().mark(), mark(index));
         }
         // The mark can move backwards, as it does before a truncation.
-        marker.set(Mark::default()).unwrap();
+        marker.set(Mark::default()).await.unwrap();
         assert_eq!(Marker::open(&path).unwrap().mark(), Mark::default());
         assert_eq!(
             std::fs::metadata(&path).unwrap().len(),
@@ -249,13 +254,13 @@ mod tests {
         );
     }
 
-    #[test]
-    fn a_torn_slot_leaves_the_older_one() {
+    #[tokio::test]
+    async fn a_torn_slot_leaves_the_older_one() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("marker");
         let mut marker = Marker::create(&path).unwrap();
-        marker.set(mark(10)).unwrap();
-        marker.set(mark(11)).unwrap();
+        marker.set(mark(10)).await.unwrap();
+        marker.set(mark(11)).await.unwrap();
         let newer_slot = (marker.sequence % 2) * SLOT_STRIDE_BYTES;
         for torn_at in 0..SLOT_BYTES {
             let whole = encode(marker.sequence, &mark(11));
@@ -272,7 +277,7 @@ mod tests {
         assert_eq!(Marker::open(&path).unwrap().mark(), mark(11));
         // The next write overwrites the older slot, never the newer.
         let mut reopened = Marker::open(&path).unwrap();
-        reopened.set(mark(12)).unwrap();
+        reopened.set(mark(12)).await.unwrap();
         assert_ne!((reopened.sequence % 2) * SLOT_STRIDE_BYTES, newer_slot);
     }
 

@@ -54,7 +54,7 @@ const SIMULATED_OPTIONS: &str = "allow_fallocate=false;avoid_flush_during_shutdo
 pub fn log_options() -> Result<Options, rocksdb::Error> {
     let mut options = common_options(1)?;
 
-    // `append` writes to the WAL buffer. The sync thread flushes and fsyncs it once for all queued
+    // `append` writes to the WAL buffer. A sync thread flushes and fsyncs it once for all queued
     // appends.
     options.set_manual_wal_flush(true);
     // A power failure can corrupt the unsynced tail or leave holes in it. Recovery keeps everything
@@ -188,7 +188,7 @@ pub(crate) fn batch_for(entries: &[Entry]) -> WriteBatch {
     WriteBatch::with_capacity_bytes(bytes + bytes / 4)
 }
 
-/// Returns the write options for the log. Writes go to the WAL buffer until the sync thread fsyncs
+/// Returns the write options for the log. Writes go to the WAL buffer until a sync thread fsyncs
 /// it.
 pub fn log_write() -> WriteOptions {
     let mut write = WriteOptions::default();

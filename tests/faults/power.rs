@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use tenure_raft::marker::Marker;
 use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::lostwrite::Disk;
 use tenure_tests::process::copy_dir;
@@ -30,6 +31,26 @@ fn ignore_syncs(cluster: &mut Cluster, paths: &[&str]) {
     }
 }
 
+/// Fails unless a majority of the markers cover every acknowledged write. A node would not notice the
+/// loss of an entry that its marker lacks.
+fn check_markers(cluster: &Cluster, load: &Load) -> Result<(), String> {
+    let acknowledged = load.acked_index();
+    let marks = cluster.nodes.iter().map(|node| {
+        let mark = Marker::read(&node.data.join("marker")).unwrap();
+        mark.last.map_or(0, |last| last.index())
+    });
+    let marks: Vec<u64> = marks.collect();
+
+    let covering = marks.iter().filter(|mark| **mark >= acknowledged).count();
+    if covering <= marks.len() / 2 {
+        return Err(format!(
+            "index {acknowledged} was acknowledged, but the markers end at {marks:?}"
+        ));
+    }
+
+    Ok(())
+}
+
 fn run_power_cuts(name: &str, nodes: usize, rounds: usize) {
     let scenario = Scenario::new(name);
     let mut random = scenario.random();
@@ -47,6 +68,8 @@ fn run_power_cuts(name: &str, nodes: usize, rounds: usize) {
         let mut torn = random.fork();
         let lost = cluster.cut_power((round % 2 == 1).then_some(&mut torn));
         lost_bytes += lost.bytes;
+        check_markers(&cluster, &load).unwrap();
+
         cluster.restart_all();
         cluster.wait_active();
         scenario.log(format!(
@@ -106,6 +129,8 @@ fn ignored_syncs_are_detected() {
     );
     load.wait_acked(200, WAIT_TIMEOUT);
     cluster.cut_power(None);
+    check_markers(&cluster, &load).expect_err("the unsynced markers were not detected");
+
     let write_outcomes = load.finish();
     ignore_syncs(&mut cluster, &[]);
     cluster.restart_all();

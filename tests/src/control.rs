@@ -116,9 +116,13 @@ impl Control {
         parse_response(response.trim_end())
     }
 
-    /// Writes a key unconditionally.
-    pub fn put(&mut self, key: &str, value: &str) -> Result<u64, CallError> {
-        parse_number(self.call(&format!("put {key} {value}"))?)
+    /// Writes a key unconditionally. Returns the write's revision, and the index of its log entry or
+    /// of a later committed one.
+    pub fn put(&mut self, key: &str, value: &str) -> Result<(u64, u64), CallError> {
+        let response = self.call(&format!("put {key} {value}"))?;
+        let (revision, index) = response.split_once(' ').unwrap_or_default();
+
+        Ok((parse_number(revision.into())?, parse_number(index.into())?))
     }
 
     /// Reads a key. `command` is `get` (leader lease) or `getri` (ReadIndex).

@@ -19,6 +19,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 pub struct Load {
     stop: Arc<AtomicBool>,
     acked: Arc<AtomicU64>,
+    acked_index: Arc<AtomicU64>,
     last_ack: Arc<Mutex<Instant>>,
     pace: Arc<Pace>,
     threads: Vec<JoinHandle<Ledger>>,
@@ -35,6 +36,7 @@ impl Load {
     ) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let acked = Arc::new(AtomicU64::new(0));
+        let acked_index = Arc::new(AtomicU64::new(0));
         let last_ack = Arc::new(Mutex::new(Instant::now()));
         let pace = Arc::new(Pace::new(WRITE_INTERVAL, Instant::now()));
         let threads = (0..clients)
@@ -43,6 +45,7 @@ impl Load {
                     target: client % controls.len(),
                     controls: controls.to_vec(),
                     connection: None,
+                    acked_index: Arc::clone(&acked_index),
                     pace: Arc::clone(&pace),
                     prefix: format!("k/{label}/{client}"),
                     random: random.fork(),
@@ -55,6 +58,7 @@ impl Load {
         Self {
             stop,
             acked,
+            acked_index,
             last_ack,
             pace,
             threads,
@@ -65,6 +69,11 @@ impl Load {
     /// Acknowledged writes so far.
     pub fn acked(&self) -> u64 {
         self.acked.load(Ordering::Relaxed)
+    }
+
+    /// The highest log index that a node reported as committed when it acknowledged a write.
+    pub fn acked_index(&self) -> u64 {
+        self.acked_index.load(Ordering::Relaxed)
     }
 
     /// Waits until `more` further writes were acknowledged. The writers run at full speed until
@@ -120,6 +129,7 @@ struct Writer {
     controls: Vec<SocketAddr>,
     target: usize,
     connection: Option<Control>,
+    acked_index: Arc<AtomicU64>,
     pace: Arc<Pace>,
     prefix: String,
     random: Random,
@@ -160,7 +170,10 @@ impl Writer {
             self.connection = Control::connect(self.controls[self.target], CALL_TIMEOUT).ok();
         }
         match &mut self.connection {
-            Some(connection) => Some(connection.put(key, value)),
+            Some(connection) => Some(connection.put(key, value).map(|(revision, index)| {
+                self.acked_index.fetch_max(index, Ordering::Relaxed);
+                revision
+            })),
             None => {
                 self.switch_node();
                 None

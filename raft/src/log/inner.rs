@@ -1,4 +1,4 @@
-//! The state that the log's handles share with its sync thread.
+//! The state that the log's handles share with its sync threads.
 
 use std::{
     io,
@@ -10,15 +10,15 @@ use std::{
 use rocksdb::{DB, Options, WriteBatch};
 use tokio::sync::watch;
 
-use super::{keys, memory::LogCache};
+use super::{keys, memory::LogCache, sync::SYNC_THREADS};
 use crate::{codec, damage::Damage, rocks, state::AppliedInfo, types::LogId};
 
-/// State shared by the handles and the sync thread.
+/// State shared by the handles and the sync threads.
 pub(super) struct Inner {
     pub(super) data_dir: PathBuf,
     /// `None` if the database failed to open. Only a rewrite locks it for writing.
     pub(super) db: RwLock<Option<DB>>,
-    /// Held by each write outside of the sync thread, and by a rewrite. Raft's threads therefore
+    /// Held by each write outside of the sync threads, and by a rewrite. Raft's threads therefore
     /// never block on `db`.
     pub(super) write_gate: Arc<tokio::sync::Mutex<()>>,
     /// The state's position, once Raft runs.
@@ -30,7 +30,7 @@ pub(super) struct Inner {
     pub(super) memory: Mutex<LogCache>,
     /// Bytes appended since the last [`super::LogStore::reset_bytes`].
     pub(super) appended_bytes: AtomicU64,
-    pub(super) sync_timer: SyncTimer,
+    pub(super) sync_timers: [SyncTimer; SYNC_THREADS],
     /// The marker's last entry when the log was opened.
     pub(super) synced_at_open: Option<LogId>,
 }
@@ -52,7 +52,7 @@ impl Inner {
             damage: None,
             memory: Mutex::new(memory),
             appended_bytes: AtomicU64::default(),
-            sync_timer: SyncTimer::default(),
+            sync_timers: Default::default(),
             synced_at_open,
         }
     }
@@ -103,7 +103,7 @@ impl Inner {
     }
 }
 
-/// Tracks when the current fsync started.
+/// Tracks when a thread started the fsyncs of its current job.
 #[derive(Default)]
 pub(super) struct SyncTimer(Mutex<Option<Instant>>);
 

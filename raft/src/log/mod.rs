@@ -1,11 +1,11 @@
 //! The Raft log and vote, stored in their own RocksDB database with a marker file next to it. The
-//! marker records the last fsynced log ID and vote, so that lost data is detected. One thread does
-//! all fsyncs. An append or vote is never acknowledged before its fsync.
+//! marker records the last fsynced log ID and vote, so that lost data is detected. An append or
+//! vote is never acknowledged before both are fsynced.
 //!
-//! - [`inner`]: the state that the handles and the sync thread share.
+//! - [`inner`]: the state that the handles and the sync threads share.
 //! - [`keys`]: the keys of the database.
 //! - [`memory`]: in-memory metadata and the cache of recent entries.
-//! - [`sync`]: the thread that fsyncs and notifies waiters.
+//! - [`sync`]: the threads that fsync and notify waiters.
 //! - [`open`]: opens the log and detects lost data.
 //! - [`rewrite`]: replaces a damaged database with a copy of its live entries.
 //! - [`integrity`]: finds damage in an open log.
@@ -37,10 +37,14 @@ use rocksdb::WriteBatch;
 use tenure_platform::{
     blocking::{JobSender, Thread},
     pause_point,
+    replica::report_durable_term,
 };
 use tokio::sync::oneshot;
 
-use self::{inner::Inner, sync::Job};
+use self::{
+    inner::{Inner, SyncTimer},
+    sync::Job,
+};
 pub use self::{open::LogError, reader::LogReader};
 pub(crate) use self::{
     open::{dir, is_marked_damaged, lock_out_writers},
@@ -54,25 +58,22 @@ use crate::{
     types::{Entry, LogId, TypeConfig, Vote},
 };
 
-/// A handle to the sync thread. The thread exits when this is stopped or dropped.
+/// A handle to the sync threads. They exit when this is stopped or dropped.
 struct SyncHandle {
     jobs: JobSender<Job>,
-    thread: Mutex<Option<Thread>>,
+    threads: Mutex<Vec<Thread>>,
 }
 
 impl SyncHandle {
     fn stop(&self) {
-        // The send fails only if the thread has already exited.
+        // The send fails only if the threads have already exited.
         let _ = self.jobs.send(Job::Stop);
-        let thread = self
-            .thread
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
-        if let Some(thread) = thread
-            && thread.join().is_err()
-        {
-            tracing::error!("log sync thread panicked");
+
+        let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        for thread in threads.drain(..) {
+            if thread.join().is_err() {
+                tracing::error!("log sync thread panicked");
+            }
         }
     }
 }
@@ -128,10 +129,11 @@ impl LogStore {
         self.inner.memory().vote
     }
 
-    /// Returns how long the current fsync has been running, or zero if there is none. This is the
-    /// only sign of a hung disk.
+    /// Returns how long the oldest job's fsyncs have been running, or zero if there is none. This is
+    /// the only sign of a hung disk.
     pub fn sync_pending_for(&self) -> Duration {
-        self.inner.sync_timer.pending_for()
+        let timers = self.inner.sync_timers.iter();
+        timers.map(SyncTimer::pending_for).max().unwrap_or_default()
     }
 
     /// Returns the last index to purge so that about `bytes` remain; `None` if the log is smaller.
@@ -150,6 +152,12 @@ impl LogStore {
     /// Returns when the last vote became durable, and how long that took.
     pub fn last_vote_sync(&self) -> Option<(Instant, Duration)> {
         self.inner.memory().vote_sync
+    }
+
+    /// Raises the marker to the log's last entry and vote. A crash can leave them ahead of it, and Raft
+    /// acknowledges what it finds at startup without appending it again. Call this before Raft runs.
+    pub(crate) async fn mark_all(&self) -> io::Result<()> {
+        self.run_job(|done| Job::MarkAll { done }).await
     }
 
     /// Records in the marker that this node once acknowledged the entry `acknowledged`, which its
@@ -172,7 +180,7 @@ impl LogStore {
         self.run_job(|done| Job::Sync { done }).await
     }
 
-    /// Syncs queued writes and stops the sync thread. Later writes fail. Blocks. The files are
+    /// Syncs queued writes and stops the sync threads. Later writes fail. Blocks. The files are
     /// closed when the last handle and reader are dropped.
     pub fn close(self) {
         self.sync.stop();
@@ -259,7 +267,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             ));
         }
 
-        self.run_job(|done| Job::Vote { vote, done }).await
+        self.run_job(|done| Job::Vote { vote, done }).await?;
+        report_durable_term(vote.leader_id.term);
+
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {

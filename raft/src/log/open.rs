@@ -13,14 +13,11 @@ use rustix::{
     fs::{FlockOperation, fcntl_lock},
     io::Errno,
 };
-use tenure_platform::blocking::{job_queue, spawn_worker};
+use tenure_platform::blocking::job_queue;
 use tenure_proto::internal;
 use thiserror::Error;
 
-use super::{
-    Inner, LogReader, LogStore, SyncHandle, inner::SyncTimer, keys, memory::LogCache, rewrite,
-    sync::SyncThread,
-};
+use super::{Inner, LogReader, LogStore, SyncHandle, keys, memory::LogCache, rewrite, sync};
 use crate::{
     codec::{self, CodecError},
     damage::{self, Damage},
@@ -170,19 +167,18 @@ impl LogStore {
             damage: Some(damage),
             memory: Mutex::new(memory),
             appended_bytes: AtomicU64::new(bytes),
-            sync_timer: SyncTimer::default(),
+            sync_timers: Default::default(),
             synced_at_open: marker.mark().last,
         });
 
         let (jobs, queue) = job_queue();
-        let worker = SyncThread::new(Arc::clone(&inner), marker, queue);
-        let thread = spawn_worker("raft-log-sync", worker.run())?;
+        let threads = sync::spawn(&inner, marker, queue)?;
 
         Ok(Self {
             inner,
             sync: Arc::new(SyncHandle {
                 jobs,
-                thread: Mutex::new(Some(thread)),
+                threads: Mutex::new(threads),
             }),
         })
     }

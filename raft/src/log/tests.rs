@@ -4,6 +4,7 @@
 mod slow_compaction;
 
 use std::{
+    collections::VecDeque,
     fs::{self, OpenOptions},
     io::Write,
     path::{Path, PathBuf},
@@ -14,6 +15,7 @@ use futures_util::StreamExt;
 use openraft::{
     EntryPayload,
     storage::{RaftLogReader, RaftLogStorageExt},
+    type_config::TypeConfigExt,
 };
 use tempfile::TempDir;
 
@@ -64,7 +66,7 @@ async fn terms_and_indexes(log: &mut LogStore) -> Vec<(u64, u64)> {
 }
 
 fn marker(dir: &Path) -> Mark {
-    Marker::open(&dir.join(MARKER_FILE)).unwrap().mark()
+    Marker::read(&dir.join(MARKER_FILE)).unwrap()
 }
 
 fn copy_dir(from: &Path, to: &Path) {
@@ -138,6 +140,57 @@ async fn marker_tracks_durable_state() {
     log.truncate_after(Some(log_id(2, 50))).await.unwrap();
     log.close();
     assert_eq!(open(dir.path()).last_index(), 50);
+}
+
+#[tokio::test]
+async fn overlapping_appends_complete_in_order_once_the_marker_covers_them() {
+    let dir = TempDir::new().unwrap();
+    let mut log = open(dir.path());
+
+    let mut pending = VecDeque::new();
+    for index in 0..200 {
+        let (done, completed) = TypeConfig::oneshot();
+        let appended = log.append([entry(1, index, 100)], IOFlushed::signal(done));
+        appended.await.unwrap();
+        pending.push_back((index, completed));
+
+        if pending.len() == 3 {
+            let (oldest, completed) = pending.pop_front().unwrap();
+            completed.await.unwrap().unwrap();
+            assert!(marker(dir.path()).last >= Some(log_id(1, oldest)));
+        }
+    }
+
+    // An append that completed after the truncation would raise the marker again.
+    log.truncate_after(Some(log_id(1, 197))).await.unwrap();
+    for (_, completed) in pending {
+        completed.await.unwrap().unwrap();
+    }
+    log.close();
+
+    assert_eq!(marker(dir.path()).last, Some(log_id(1, 197)));
+    assert_eq!(open(dir.path()).last_index(), 197);
+}
+
+#[tokio::test]
+async fn entries_and_a_vote_that_a_crash_left_unmarked_can_be_marked() {
+    let dir = TempDir::new().unwrap();
+    let mut log = open(dir.path());
+    log.save_vote(&Vote::new(1, 1)).await.unwrap();
+    append(&mut log, 1, 0..3).await;
+    let earlier = marker(dir.path());
+
+    log.save_vote(&Vote::new(2, 1)).await.unwrap();
+    append(&mut log, 2, 3..5).await;
+    let complete = marker(dir.path());
+    drop(log);
+
+    Marker::create_with(&dir.path().join(MARKER_FILE), earlier).unwrap();
+    let log = open(dir.path());
+    assert_eq!(marker(dir.path()), earlier);
+
+    log.mark_all().await.unwrap();
+    assert_eq!(marker(dir.path()), complete);
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use std::{
 use arc_swap::ArcSwapOption;
 use futures_util::future::BoxFuture;
 use openraft::{Raft, StorageHelper};
-use tenure_platform::{blocking::spawn_blocking, net::TcpListener};
+use tenure_platform::{blocking::spawn_blocking, net::TcpListener, replica::report_durable_index};
 use tokio::{runtime::Handle, sync::watch, time::Instant};
 use tokio_util::{context::TokioContext, sync::CancellationToken};
 
@@ -231,6 +231,13 @@ impl Node {
                 Arc::clone(&shared.config.clock),
                 state.applied().time_ms,
             ));
+
+            log.mark_all().await.map_err(|source| StartError::Io {
+                what: "failed to update the Raft log's marker".into(),
+                source,
+            })?;
+            report_durable_index(log.last_index());
+
             let raft = Raft::new(
                 identity.node_id,
                 config,

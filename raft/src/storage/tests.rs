@@ -146,13 +146,12 @@ impl Directory {
     }
 
     fn lower_marker(&self, last: LogId) {
-        let mut marker = Marker::open(&self.path().join("marker")).unwrap();
-        marker
-            .set(Mark {
-                last: Some(last),
-                ..marker.mark()
-            })
-            .unwrap();
+        let path = self.path().join("marker");
+        let mark = Mark {
+            last: Some(last),
+            ..Marker::read(&path).unwrap()
+        };
+        Marker::create_with(&path, mark).unwrap();
     }
 
     fn remove(&self, name: &str) {

@@ -39,6 +39,26 @@ pub fn report_entry<B: AsRef<[u8]>>(index: u64, content: impl FnOnce() -> B) {
     let _ = (index, content);
 }
 
+/// Reports the index of the last log entry that Raft regards as durable on this node.
+#[inline]
+pub fn report_durable_index(index: u64) {
+    #[cfg(feature = "simulator")]
+    if let Some(simulation) = crate::simulation::current() {
+        simulation.index_durable(index);
+    }
+    let _ = index;
+}
+
+/// Reports the term of the last vote that Raft regards as durable on this node.
+#[inline]
+pub fn report_durable_term(term: u64) {
+    #[cfg(feature = "simulator")]
+    if let Some(simulation) = crate::simulation::current() {
+        simulation.term_durable(term);
+    }
+    let _ = term;
+}
+
 /// Reports that this node is the Raft leader in `term`.
 #[inline]
 pub fn report_leader(term: u64) {

@@ -44,6 +44,10 @@ pub trait Simulation {
     fn state_reached(&self, state: Box<dyn Replica>);
     /// Records a log entry that the node applies.
     fn entry_applied(&self, index: u64, content: &[u8]);
+    /// See [`crate::replica::report_durable_index`].
+    fn index_durable(&self, index: u64);
+    /// See [`crate::replica::report_durable_term`].
+    fn term_durable(&self, term: u64);
     /// Records that the node is the leader in `term`.
     fn elected(&self, term: u64);
     /// See [`crate::replica::wrong_digest`].

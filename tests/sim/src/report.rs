@@ -36,6 +36,7 @@ const PATHS: &[&str] = &[
     "log retained for a follower's snapshot",
     "log truncated",
     "majority served beside a disabled node",
+    "marker raised at startup",
     "member's read confirmed without openraft",
     "namespace created again",
     "non-voters lost without a failed call",

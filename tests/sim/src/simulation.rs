@@ -134,7 +134,7 @@ fn step_until_done(world: &'static World) -> turmoil::Result {
                 Action::Start(node) => processes[node].start()?,
                 Action::Terminate(node) => processes[node].terminate(),
                 Action::Kill(node) => processes[node].kill(100)?,
-                Action::PowerOff(node) => processes[node].kill(random().pick(&[0, 0, 50]))?,
+                Action::PowerOff(node) => processes[node].kill(random().pick(&[0, 0, 25, 50]))?,
                 Action::Wipe(node) => processes[node].wipe()?,
                 Action::Inspect(node) => processes[node].inspect()?,
                 Action::Recover(node) => processes[node].recover()?,

@@ -391,6 +391,7 @@ impl Service {
         submitted.map_err(|error| self.submit_error(error))
     }
 
+    /// Returns the write's revision, and the index of its entry or of a later committed one.
     async fn put(&self, key: &str, value: &str) -> Result<String, String> {
         let op = Op::Put {
             key: storage_key(key),
@@ -401,7 +402,10 @@ impl Service {
             ops: vec![op],
             ..Txn::default()
         };
-        Ok(self.submit(txn).await?.to_string())
+        let revision = self.submit(txn).await?;
+
+        let index = self.node.view().map_or(0, |view| view.applied_index());
+        Ok(format!("{revision} {index}"))
     }
 
     async fn get(&self, key: &str, consistency: Consistency) -> Result<String, String> {

@@ -87,6 +87,10 @@ pub struct Machine {
     /// How many processes it has started.
     pub starts: Cell<u64>,
     pub has_restarted: Cell<bool>,
+    /// The last log index that its process regards as durable, and may have acknowledged.
+    pub durable_index: Cell<u64>,
+    /// The term of the last vote that its process has saved.
+    pub durable_term: Cell<u64>,
     /// Whether the operator has reason to unseal it.
     pub may_be_sealed: Cell<bool>,
     /// What `recover` last printed for its data directory, unless it rejected the node.
@@ -108,6 +112,8 @@ impl Machine {
             is_up: Cell::new(false),
             starts: Cell::new(0),
             has_restarted: Cell::new(false),
+            durable_index: Cell::new(0),
+            durable_term: Cell::new(0),
             may_be_sealed: Cell::new(false),
             inspection: Cell::default(),
             cluster: Cell::default(),

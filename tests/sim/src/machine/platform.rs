@@ -203,6 +203,14 @@ impl Simulation for Platform {
         (world().replicas).entry_applied(world().running.get(), index, content);
     }
 
+    fn index_durable(&self, index: u64) {
+        machine().durable_index.set(index);
+    }
+
+    fn term_durable(&self, term: u64) {
+        machine().durable_term.set(term);
+    }
+
     fn elected(&self, term: u64) {
         world().replicas.elected(world().running.get(), term);
     }

@@ -11,6 +11,7 @@ use std::{
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use futures_util::FutureExt as _;
 use tenure_edge::{config::Environment, limits::INFLIGHT_REQUESTS_MAX};
+use tenure_raft::marker::Marker;
 use tenure_server::{
     RunError,
     config::Config,
@@ -81,6 +82,8 @@ impl Process {
             stop,
         });
         machine.is_up.set(true);
+        machine.durable_index.set(0);
+        machine.durable_term.set(0);
         machine.starts.update(|count| count + 1);
         machine.may_be_sealed.set(true);
         Ok(())
@@ -98,7 +101,10 @@ impl Process {
         };
         self.machine().enter();
         self.machine().is_up.set(false);
-        files::copy_surviving(&old, self.data.insert(new_path()), unsynced_percent)?;
+        let new = self.data.insert(new_path()).clone();
+        files::copy_surviving(&old, &new, unsynced_percent)?;
+        self.check_marker(&new)?;
+
         {
             let _context = server.runtime.enter();
             drop((server.main, server.tasks));
@@ -106,6 +112,29 @@ impl Process {
         drop(server.runtime);
         world().replicas.forget(self.node);
         fs::remove_dir_all(old)
+    }
+
+    /// Ends the run unless the surviving marker covers every entry and vote that the process
+    /// acknowledged. The node would otherwise not notice if its disk lost them.
+    fn check_marker(&self, data: &Path) -> io::Result<()> {
+        let index = self.machine().durable_index.get();
+        let term = self.machine().durable_term.get();
+        if index == 0 && term == 0 {
+            return Ok(());
+        }
+
+        let mark = Marker::read(&data.join(files::MARKER))?;
+        let marked_index = mark.last.map_or(0, |last| last.index());
+        let marked_term = mark.vote.map_or(0, |vote| vote.leader_id.term);
+        if marked_index < index || marked_term < term {
+            world().fail(format_args!(
+                "{} acknowledged index {index} and a vote in term {term}, but its marker has index \
+                 {marked_index} and term {marked_term}",
+                name(self.node)
+            ));
+        }
+
+        Ok(())
     }
 
     /// Runs `recover` without confirming it.
