@@ -42,7 +42,7 @@ use crate::{
 };
 
 /// Maximum entries proposed but not yet applied. Two keep the disk busy while the next batch fills.
-/// More would shrink the batches (eight measured slower).
+/// More would shrink the batches: three or four are no faster, even on a slow disk, and eight are slower.
 pub const ENTRIES_IN_FLIGHT_MAX: usize = 2;
 
 /// An error from submitting a transaction.
