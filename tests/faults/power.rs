@@ -31,6 +31,14 @@ fn ignore_syncs(cluster: &mut Cluster, paths: &[&str]) {
     }
 }
 
+/// Sets whether the log's syncs take longer than the marker's, from the next start on. If they finish
+/// together, a marker that is ahead of the log goes unnoticed.
+fn set_slow_log(cluster: &mut Cluster, is_slow: bool) {
+    if let Some(disk) = &mut cluster.options.disk {
+        disk.wal_sync_us = if is_slow { 8_000 } else { 0 };
+    }
+}
+
 /// Fails unless a majority of the markers cover every acknowledged write. A node would not notice the
 /// loss of an entry that its marker lacks.
 fn check_markers(cluster: &Cluster, load: &Load) -> Result<(), String> {
@@ -70,6 +78,7 @@ fn run_power_cuts(name: &str, nodes: usize, rounds: usize) {
         lost_bytes += lost.bytes;
         check_markers(&cluster, &load).unwrap();
 
+        set_slow_log(&mut cluster, round % 4 < 2);
         cluster.restart_all();
         cluster.wait_active();
         scenario.log(format!(
@@ -107,6 +116,34 @@ fn power_cut_of_a_single_node() {
 #[ignore = "system: elections"]
 fn power_cut_of_all_nodes() {
     run_power_cuts("power_cut_of_all_nodes", 3, 8 * scale());
+}
+
+/// A crash between the two fsyncs leaves entries that the marker lacks, and Raft acknowledges them
+/// after the restart without appending them again.
+#[test]
+#[ignore = "system: elections"]
+fn a_start_raises_the_marker_to_the_end_of_the_log() {
+    let scenario = Scenario::new("a_start_raises_the_marker_to_the_end_of_the_log");
+    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
+    let path = cluster.nodes[0].data.join("marker");
+    let saved = scenario.dir().join("marker");
+    fs::copy(&path, &saved).unwrap();
+    let earlier = Marker::read(&saved).unwrap().last;
+
+    let active = cluster.wait_active();
+    cluster.nodes[active].call("put key value").unwrap();
+    let last = eventually("the marker advances", WAIT_TIMEOUT, || {
+        let last = Marker::read(&path).unwrap().last;
+        (last > earlier).then_some(last).ok_or("it is unchanged")
+    });
+
+    cluster.kill_all();
+    fs::copy(&saved, &path).unwrap();
+
+    // Without the other nodes, it appends nothing.
+    cluster.restart(0);
+
+    assert!(Marker::read(&path).unwrap().last >= last);
 }
 
 /// As a control, syncs of the log, of the state and of the marker (a file that records the last

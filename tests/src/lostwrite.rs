@@ -15,6 +15,8 @@ use crate::random::Random;
 pub struct Disk {
     /// Delay before each sync makes data durable, in microseconds.
     pub sync_us: u64,
+    /// Additional delay for RocksDB's write-ahead files.
+    pub wal_sync_us: u64,
     /// Syncs are ignored for paths that contain any of these strings. Tests use this to inject a
     /// durability bug.
     pub ignore_sync: Vec<String>,
@@ -39,6 +41,9 @@ pub fn preload(command: &mut Command, root: &Path, mirror: &Path, disk: &Disk) {
         );
     if disk.sync_us > 0 {
         command.env("LOSTWRITE_SYNC_US", disk.sync_us.to_string());
+    }
+    if disk.wal_sync_us > 0 {
+        command.env("LOSTWRITE_WAL_SYNC_US", disk.wal_sync_us.to_string());
     }
     if !disk.ignore_sync.is_empty() {
         command.env("LOSTWRITE_IGNORE_SYNC", disk.ignore_sync.join(","));
