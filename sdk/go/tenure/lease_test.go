@@ -56,9 +56,12 @@ func TestALostLeaseReportsItsCause(t *testing.T) {
 		"proxy":         {script{noRoute}, LossUnconfirmed},
 	} {
 		// All leases expire during the same wait.
-		f := newFake(t).on(renewLease, renewedFor(2*time.Second), test.renewal)
+		f := newFake(t).on(renewLease, renewedFor(2*time.Second))
 		f.on("LeaseService/LookupLease", script{&tenurev1.LookupLeaseResponse{Lease: &tenurev1.LeaseInfo{}}})
 		lease := must(newClient(t, f.address).MaintainLease(ctx, "a"))
+
+		// MaintainLease repeats a slow first renewal, so the responses change only after it returns.
+		f.on(renewLease, test.renewal)
 
 		want := test.want
 		defer t.Run(name, func(t *testing.T) { expect(t, awaitLoss(t, lease).Cause, want) })
@@ -87,9 +90,11 @@ func TestALeaseIsLostWithItsNamespace(t *testing.T) {
 
 func TestALeaseSurvivesAFrozenNode(t *testing.T) {
 	t.Parallel()
-	frozen := newFake(t).on(renewLease, renewedFor(6*time.Second), script{hang})
+	frozen := newFake(t).on(renewLease, renewedFor(6*time.Second))
 	other := newFake(t).on(renewLease, renewedFor(time.Hour))
 	lease := must(newClient(t, frozen.address+","+other.address).MaintainLease(ctx, "a"))
+
+	frozen.on(renewLease, script{hang})
 
 	eventually(t, "the other node renews it", func() bool { return lease.life.remaining() > time.Minute })
 	expect(t, lease.Err(), nil)
