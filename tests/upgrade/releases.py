@@ -48,6 +48,12 @@ class Release:
 
 RELEASES = [
     Release(
+        version="0.8.0",
+        commit="01862f73",
+        cluster_version=9,
+        gated_request=None,
+    ),
+    Release(
         version="0.7.0",
         commit="a58089a5",
         cluster_version=9,

@@ -21,7 +21,7 @@ fn a_check_starts_only_after_the_raise() {
 #[test]
 fn the_stored_result_is_readable() {
     run(async |scenario| {
-        let cluster = Fixture::load("v9-static").open_data_directory(scenario).await?;
+        let cluster = Fixture::load("01862f73-static").open_data_directory(scenario).await?;
 
         let last = cluster.client()?.state_check().await?.last.ok_or("no result")?;
 
