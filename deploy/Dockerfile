@@ -2,11 +2,11 @@
 #
 # Builds the `tenure` image, which contains the server and the CLI for `kubectl exec`.
 #
-#     docker build -f deploy/Dockerfile -t registry.example.com/tenure:0.8.0 .
+#     docker build -f deploy/Dockerfile -t registry.example.com/tenure:0.9.0 .
 #
 # The `drop-in` target follows the conventions of Vault's image; see docs/drop-in.md.
 #
-#     docker build -f deploy/Dockerfile --target drop-in -t tenure:0.8.0-drop-in .
+#     docker build -f deploy/Dockerfile --target drop-in -t tenure:0.9.0-drop-in .
 #
 # Requires BuildKit (Docker's default). This is the slow, fully optimized build of `make dist`;
 # docs/benchmarks.md has its build time. Later builds take RocksDB from the builder's cache.

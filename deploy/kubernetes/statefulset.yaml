@@ -64,7 +64,7 @@ spec:
               app.kubernetes.io/name: tenure
       containers:
         - name: tenure
-          image: registry.example.com/tenure:0.8.0
+          image: registry.example.com/tenure:0.9.0
           imagePullPolicy: IfNotPresent
           args:
             - server

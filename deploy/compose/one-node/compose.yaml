@@ -3,7 +3,7 @@ name: tenure-one-node
 
 services:
   tenure:
-    image: ${TENURE_IMAGE:-tenure:0.8.0-drop-in}
+    image: ${TENURE_IMAGE:-tenure:0.9.0-drop-in}
     command: server
     restart: unless-stopped
     environment:

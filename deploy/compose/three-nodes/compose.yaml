@@ -2,7 +2,7 @@
 name: tenure-three-nodes
 
 x-node: &node
-  image: ${TENURE_IMAGE:-tenure:0.8.0-drop-in}
+  image: ${TENURE_IMAGE:-tenure:0.9.0-drop-in}
   command: server
   restart: unless-stopped
   # A node is healthy only while it is unsealed.

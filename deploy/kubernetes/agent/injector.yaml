@@ -49,7 +49,7 @@ spec:
               app.kubernetes.io/name: tenure-agent-injector
       containers:
         - name: injector
-          image: registry.example.com/tenure:0.8.0
+          image: registry.example.com/tenure:0.9.0
           imagePullPolicy: IfNotPresent
           args:
             - agent-inject
@@ -75,7 +75,7 @@ spec:
             - name: AGENT_INJECT_VAULT_CACERT_FILE
               value: "/etc/tenure/ca/ca.crt"
             - name: AGENT_INJECT_VAULT_IMAGE
-              value: "registry.example.com/tenure:0.8.0"
+              value: "registry.example.com/tenure:0.9.0"
           ports:
             - name: https
               containerPort: 8080

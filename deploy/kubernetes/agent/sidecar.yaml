@@ -65,7 +65,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: agent-init
-          image: registry.example.com/tenure:0.8.0
+          image: registry.example.com/tenure:0.9.0
           args:
             - agent
             - -config=/etc/tenure/agent/agent.hcl
@@ -94,7 +94,7 @@ spec:
               mountPath: /etc/tenure/tls
               readOnly: true
         - name: agent
-          image: registry.example.com/tenure:0.8.0
+          image: registry.example.com/tenure:0.9.0
           # A native sidecar stops after the service, so this also works in a Job.
           restartPolicy: Always
           args:

@@ -46,7 +46,7 @@ pub const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (STATEFUL_SET, "Seconds: 60", "Seconds: 30", "grace of 30 s"),
     (STATEFUL_SET, "Policy: Parallel", "Policy: OrderedReady", "podManagementPolicy"),
     (STATEFUL_SET, "type: OnDelete", "type: RollingUpdate", "updateStrategy"),
-    (STATEFUL_SET, "tenure:0.8.0", "tenure:latest", "not of version"),
+    (STATEFUL_SET, "tenure:0.9.0", "tenure:latest", "not of version"),
     (STATEFUL_SET, "memory: 1Gi", "memory: 512Mi", "request bodies can use"),
     (STATEFUL_SET, "serviceName: tenure-internal", "serviceName: tenure", "clusterIP"),
     (STATEFUL_SET, "          args:", "          command: [tenure]\n          args:", "entry point"),
