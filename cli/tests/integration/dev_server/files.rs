@@ -125,6 +125,20 @@ fn a_snapshot_is_inspected_and_restored_from_a_stream() {
 }
 
 #[test]
+fn a_restore_names_the_snapshots_cluster_and_time_before_it_starts() {
+    let script = r#"
+        id=$(./snapshot inspect -field=cluster_id good)
+        time=$(./snapshot inspect good | sed -n 's/^time  *//p')
+
+        TENURE_TOKEN=invalid ./snapshot restore good 2>error && exit 1
+        grep "cluster $id at $time" error
+        test "$(./snapshot restore -field=snapshot_cluster_id good)" = "$id"
+    "#;
+
+    start().run(script);
+}
+
+#[test]
 fn a_retried_restore_sends_the_stream_from_its_start() {
     let server = start();
     server.run("tenure kv put secret/app k=changed");

@@ -30,14 +30,13 @@ pub(super) async fn summarize(path: &Path) -> Result<Summary, Failure> {
     .await
 }
 
-/// Verifies a snapshot, and returns a cursor from which each upload attempt can read it again.
-pub(super) async fn prepare_upload(path: &Path) -> Result<FileCursor, Failure> {
-    let (_, cursor) = with_input(path, |file, reader| {
+/// Verifies a snapshot. Returns its summary, and a cursor from which each upload attempt can read it
+/// again.
+pub(super) async fn prepare_upload(path: &Path) -> Result<(Summary, FileCursor), Failure> {
+    with_input(path, |file, reader| {
         reader.read_and_retain(file, Decoder::accepting_newer(), |_| Ok(()))
     })
-    .await?;
-
-    Ok(cursor)
+    .await
 }
 
 /// Opens `path` and calls `read` on another thread, so that a stalled pipe does not block Ctrl-C.

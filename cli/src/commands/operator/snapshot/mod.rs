@@ -144,6 +144,7 @@ fn invalid_snapshot(name: &str, error: &FormatError) -> Failure {
 #[derive(Serialize)]
 struct RestoreBody {
     revision: u64,
+    snapshot_cluster_id: String,
     snapshot_revision: u64,
     snapshot_time: Option<String>,
     records: u64,
@@ -154,7 +155,13 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
 
     // Reject an invalid output format and a damaged snapshot before anything is uploaded.
     args.common.output.format(context.env)?;
-    let snapshot = input::prepare_upload(&args.file).await?;
+    let (summary, snapshot) = input::prepare_upload(&args.file).await?;
+
+    let cluster_id = hex::encode(&summary.cluster_id);
+    context.console.error(&format!(
+        "The snapshot was saved by cluster {cluster_id} at {}.",
+        format_time_ms(summary.time_ms)
+    ));
 
     let unit = snapshot
         .remaining()
@@ -173,12 +180,14 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
 
     let body = RestoreBody {
         revision: restored.revision,
+        snapshot_cluster_id: cluster_id,
         snapshot_revision: restored.snapshot_revision,
         snapshot_time: restored.snapshot_time.as_ref().map(time),
         records: restored.records,
     };
     let rows = [
         ("revision", body.revision.to_string()),
+        ("snapshot_cluster_id", body.snapshot_cluster_id.clone()),
         ("snapshot_revision", body.snapshot_revision.to_string()),
         (
             "snapshot_time",
