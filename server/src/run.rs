@@ -164,6 +164,12 @@ async fn run_server(
     raft_runtime: Handle,
 ) -> Result<(), RunError> {
     let server = Components::start(&config, applier.clone(), metrics, raft_runtime).await?;
+    if matches!(mode, Mode::Dev(_))
+        && let Err(error) = dev::check_uninitialized(&server.instance, &config)
+    {
+        server.instance.state.node.shutdown().await;
+        return Err(error);
+    }
 
     // From here on, a signal triggers a graceful shutdown.
     let control = control.install_handlers()?;

@@ -24,10 +24,15 @@ pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigEr
     Ok(())
 }
 
-pub(super) fn apply_log_variables(env: &Environment, draft: &mut Draft) -> Result<(), ConfigError> {
+/// Applies only the variables whose names start with `prefix`, such as `LOG_`.
+pub(super) fn apply_prefixed(
+    prefix: &str,
+    env: &Environment,
+    draft: &mut Draft,
+) -> Result<(), ConfigError> {
     let variables = VARIABLES
         .iter()
-        .filter(|variable| variable.name.starts_with("LOG_"));
+        .filter(|variable| variable.name.starts_with(prefix));
     apply_variables(variables, env, draft)
 }
 

@@ -78,9 +78,11 @@ impl Config {
     /// name, `ui`, logging, telemetry, audit devices and snapshot schedules. Only the log variables of
     /// `env` apply, because the others may be meant for a real server.
     ///
+    /// With `is_lenient`, the files can also add listeners, and their addresses only cause warnings.
+    /// Their storage is used, together with the variables that override it.
+    ///
     /// # Errors
-    /// Fails if a file cannot be read, or sets something that dev mode controls. With `is_lenient`, the
-    /// files can also add listeners, and their storage and addresses only cause warnings.
+    /// Fails if a file cannot be read, or sets something that dev mode controls.
     pub fn dev_with(
         mut self,
         paths: &[PathBuf],
@@ -89,10 +91,10 @@ impl Config {
     ) -> Result<Self, ConfigError> {
         let mut draft = read::Draft::load(paths, &Environment::default())?;
         if is_lenient {
-            draft.adapt_to_dev(&mut self);
+            draft.adapt_to_dev(&mut self, env)?;
         }
 
-        env::apply_log_variables(env, &mut draft)?;
+        env::apply_prefixed("LOG_", env, &mut draft)?;
         draft.for_dev(self)
     }
 
@@ -134,8 +136,7 @@ impl Config {
         };
 
         let mut warnings = vec![format!(
-            "dev mode: {no_tls}there is one key share, and all data is deleted on exit; \
-             do not use it in production"
+            "dev mode: {no_tls}there is one key share; do not use it in production"
         )];
         if !listen.ip().is_loopback() {
             warnings.push(format!(

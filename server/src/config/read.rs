@@ -11,7 +11,7 @@ use tenure_edge::config::{
     Value, as_address, as_bool, as_string, listen_address, source,
 };
 
-use super::storage::{self, StorageDraft};
+use super::storage::{self, StorageDraft, StorageKind};
 use super::{
     AuditConfig, AuditDevice, Config, Listener, SealStanzas, SnapshotSchedule, TelemetryConfig,
     addresses, audit, defaults, keys, listener, registration, seal, self_init, snapshots,
@@ -206,24 +206,41 @@ impl Draft {
         })
     }
 
-    /// Moves the listeners to a dev server, and drops the other settings with which Vault's also starts.
-    pub fn adapt_to_dev(&mut self, dev: &mut Config) {
+    /// Moves the listeners and the storage to a dev server, and drops the other settings with which
+    /// Vault's also starts.
+    pub fn adapt_to_dev(&mut self, dev: &mut Config, env: &Environment) -> Result<(), ConfigError> {
         dev.listeners
             .extend(self.listeners.drain(..).map(|draft| draft.build(None)));
 
+        // A dev server's own storage is already temporary.
+        let storage = self.storage.take();
+        if let Some(storage) = storage.filter(|storage| storage.kind != StorageKind::Inmem) {
+            if storage.kind == StorageKind::File {
+                dev.peer_port = None;
+            }
+
+            // A later start without -dev must find the same directory and node ID.
+            super::env::apply_prefixed("RAFT_", env, self)?;
+            let overrides = std::mem::take(&mut self.storage_env);
+            dev.storage = storage.build(overrides, env, &mut self.warnings)?;
+        }
+
         let addresses = std::mem::take(&mut self.addresses);
+        let retry_join = std::mem::take(&mut dev.storage.retry_join);
         for (key, is_set) in [
-            ("storage", self.storage.take().is_some()),
+            ("retry_join", !retry_join.is_empty()),
             ("api_addr", addresses.api_addr.is_some()),
             ("cluster_addr", addresses.cluster_addr.is_some()),
             ("disable_clustering", addresses.disable_clustering.is_some()),
         ] {
             if is_set {
                 self.warnings.push(format!(
-                    "{key}: ignored in dev mode, which deletes its data on exit; run without -dev to use it"
+                    "{key}: ignored in dev mode; run without -dev to use it"
                 ));
             }
         }
+
+        Ok(())
     }
 
     /// Applies the settings that files may set for a dev server.
@@ -252,6 +269,11 @@ impl Draft {
         let (default_lease_ttl, max_lease_ttl) = self.lease_ttls()?;
         if self.registration.is_some() {
             let warning = "service_registration: ignored in dev mode";
+            self.warnings.push(warning.to_owned());
+        }
+
+        if dev.storage.temporary.is_some() {
+            let warning = "dev mode: all data is deleted on exit";
             self.warnings.push(warning.to_owned());
         }
 

@@ -1,7 +1,7 @@
 //! Sets up the development server so that it is ready to use. A regular server never runs this
 //! code.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use tenure_core::types::{Secret, TokenId, limits::TOKEN_ID_CUSTOM_BYTES_MIN};
 use tenure_edge::listen::Deadline;
@@ -14,6 +14,7 @@ use crate::{
     config::{Config, ConfigSources, DevOptions},
     error::Error,
     ha::MONITOR_INTERVAL,
+    instance::Instance,
     pipeline::{AnyCall, CallOptions, Pipeline},
     seal::{InitPlan, Sealer},
 };
@@ -21,7 +22,8 @@ use crate::{
 /// The timeout for mounting `secret/`.
 const DEV_MOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Options for a development server, which deletes its data on exit.
+/// Options for a development server, which deletes its data on exit unless its files configure
+/// storage.
 pub struct Dev {
     /// Where the server listens.
     pub options: DevOptions,
@@ -47,6 +49,23 @@ pub struct DevReady<'a> {
     pub share: &'a str,
     /// Whether the server serves the web console.
     pub has_console: bool,
+    /// The configured data directory, or `None` if the data is deleted on exit.
+    pub data_directory: Option<&'a Path>,
+}
+
+/// Fails if the storage already belongs to a cluster. A development server cannot unseal it, because
+/// no unseal key is ever stored.
+pub(super) fn check_uninitialized(instance: &Instance, config: &Config) -> Result<(), RunError> {
+    if !instance.sealer.is_initialized() && !instance.state.node.has_joined() {
+        return Ok(());
+    }
+
+    Err(RunError::Dev(format!(
+        "Vault is already initialized: {} contains data from an earlier start. To use the data, run \
+         without -dev, and unseal with its unseal key. To start empty, remove the storage stanza, \
+         or change its path",
+        config.storage.path.display()
+    )))
 }
 
 /// Initializes and unseals a development server, waits until it is active, and mounts `secret/`.
@@ -86,11 +105,13 @@ pub(super) async fn set_up(
         .shares
         .first()
         .map_or_else(String::new, |share| hex::encode(share.expose()));
+    let storage = &config.storage;
     (dev.on_ready)(DevReady {
         address: config.api_addr.as_deref().unwrap_or_default(),
         root_token: initialized.root_token.expose(),
         share: &share,
         has_console: config.ui,
+        data_directory: storage.temporary.is_none().then_some(&storage.path),
     });
     Ok(())
 }

@@ -43,9 +43,17 @@ pub(super) fn print_dev(
         None => ("no TLS and ", String::new()),
     };
 
+    let data = match ready.data_directory {
+        Some(path) => format!(
+            "stays in {}.\n    Save the unseal key: later starts need it, and must omit -dev",
+            path.display()
+        ),
+        None => "is deleted on exit".to_owned(),
+    };
+
     let mut text = format!(
-        "==> DEVELOPMENT SERVER. It has {no_tls}one unseal key, and its data is deleted \
-         on exit.\n    Never use it for real secrets.\n\nIn another terminal:\n\n    export \
+        "==> DEVELOPMENT SERVER. It has {no_tls}one unseal key, and its data {data}.\n    \
+         Never use it for real secrets.\n\nIn another terminal:\n\n    export \
          {prefix}_ADDR='{}'\n{export_ca}\n{key_label}: {}\n{token_label}: {}\n",
         ready.address, ready.share, ready.root_token
     );

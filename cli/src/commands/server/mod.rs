@@ -37,7 +37,7 @@ A dev server or cluster reads only the two log variables, and these unless the f
 #[command(after_help = ENVIRONMENT, group = ArgGroup::new("dev_mode").multiple(true))]
 pub(crate) struct ServerArgs {
     /// Configuration file (HCL) or directory; may be repeated. With -dev, only the TTL, log and
-    /// audit settings apply
+    /// audit settings apply, and under the name vault also listeners and storage
     #[arg(long, value_name = "PATH")]
     pub(crate) config: Vec<PathBuf>,
 

@@ -186,8 +186,6 @@ fn only_vault_starts_a_dev_server_with_a_regular_servers_configuration() {
         start -dev -config=node.hcl
 
         ./vault kv put -address=unix://$PWD/socket secret/a k=v
-        wait_for grep 'storage: ignored in dev mode' log
-        test ! -e data
     "#;
     let server = server();
 
@@ -198,6 +196,42 @@ fn only_vault_starts_a_dev_server_with_a_regular_servers_configuration() {
         1,
         "cannot be set in dev mode",
     );
+}
+
+#[test]
+fn a_dev_server_keeps_its_data_in_the_configured_storage() {
+    let script = r#"
+        stop() { kill $!; wait $!; rm banner; }
+        start -dev -config=storage.hcl
+        grep 'its data stays in data' banner
+        grep 'deleted on exit' banner log && exit 1
+        key=$(sed -n 's/^Unseal Key: //p' banner)
+        VAULT_TOKEN=root ./vault kv put secret/a k=kept
+        stop
+        grep -r "$key" data && exit 1
+
+        timeout $LIMIT ./vault server -dev -dev-listen-address=127.0.0.1:0 -config=storage.hcl 2>log && exit 1
+        grep 'already initialized: data contains' log
+
+        echo "listener \"unix\" { address = \"$PWD/socket\" }" >listener.hcl
+        export VAULT_ADDR=unix://$PWD/socket VAULT_TOKEN=root
+        start -config=storage.hcl -config=listener.hcl $regular
+        ./vault operator unseal "$key"
+        wait_for ./vault kv get secret/a
+        test "$(./vault kv get -field=k secret/a)" = kept
+    "#;
+    let file = r#"echo 'storage "file" { path = "data" }' >storage.hcl"#;
+    let raft = r#"
+        echo 'storage "raft" {}' >storage.hcl
+        export VAULT_RAFT_PATH=data VAULT_RAFT_NODE_ID=one
+        export VAULT_API_ADDR=http://127.0.0.1:1 VAULT_CLUSTER_ADDR=127.0.0.1:2
+        echo 'listener "tcp" { address = "127.0.0.1:0" tls_disable = true }' >tcp.hcl
+        regular=-config=tcp.hcl
+    "#;
+
+    for storage in [file, raft] {
+        server().run_with_jobs(&format!("{START}{storage}{script}"));
+    }
 }
 
 #[test]
