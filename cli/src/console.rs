@@ -1,5 +1,6 @@
 //! Console output. If the reader closes the pipe, the command exits silently.
 
+pub(crate) mod delivery;
 pub(crate) mod input;
 
 use std::{

@@ -9,6 +9,15 @@ fn require_status<T>(status: Option<T>) -> Result<T, Error> {
     status.ok_or_else(|| Error::protocol("the server's response has no status"))
 }
 
+fn update_request(target: RekeyTarget, nonce: &str, share: &[u8]) -> v1::UpdateRekeyRequest {
+    v1::UpdateRekeyRequest {
+        target: target.into(),
+        share: share.to_vec(),
+        nonce: nonce.to_owned(),
+        prepare: false,
+    }
+}
+
 impl Client {
     /// Adds a barrier key, which encrypts all later writes.
     pub async fn rotate(&self) -> Result<(), Error> {
@@ -60,10 +69,20 @@ impl Client {
         nonce: &str,
         share: &[u8],
     ) -> Result<v1::UpdateRekeyResponse, Error> {
+        self.invoke(update_request(target, nonce, share)).await
+    }
+
+    /// Like [`Client::update_rekey`], but does not put new shares into effect. If the response has
+    /// `prepared` set, store its shares, and then call `update_rekey` with the same arguments.
+    pub async fn prepare_rekey(
+        &self,
+        target: RekeyTarget,
+        nonce: &str,
+        share: &[u8],
+    ) -> Result<v1::UpdateRekeyResponse, Error> {
         let request = v1::UpdateRekeyRequest {
-            target: target.into(),
-            share: share.to_vec(),
-            nonce: nonce.to_owned(),
+            prepare: true,
+            ..update_request(target, nonce, share)
         };
         self.invoke(request).await
     }

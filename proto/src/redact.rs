@@ -80,8 +80,8 @@ redacted_debug! {
     RewrapRequest: (token) ();
     InitResponse: (shares, root_token, recovery_shares) ();
     UnsealRequest: (share) (reset, migrate, recover);
-    UpdateRekeyRequest: (share) (target, nonce);
-    UpdateRekeyResponse: (shares) (status, complete, in_doubt);
+    UpdateRekeyRequest: (share) (target, nonce, prepare);
+    UpdateRekeyResponse: (shares) (status, complete, in_doubt, prepared);
     VerifyRekeyRequest: (share) (target, nonce);
     StartGenerateRootRequest: (otp) (pgp_key);
     StartGenerateRootResponse: (otp) (status);

@@ -6,7 +6,7 @@ mod output;
 mod target;
 
 use std::{
-    fs::{File, Metadata},
+    fs::{self, File, Metadata},
     io,
     os::{fd::AsFd, unix::fs::MetadataExt},
     path::Path,
@@ -31,4 +31,9 @@ pub(crate) fn duplicate(descriptor: impl AsFd) -> io::Result<File> {
 /// Returns the device and inode numbers, which identify a file or a pipe under any name.
 pub(crate) fn identity(metadata: &Metadata) -> (u64, u64) {
     (metadata.dev(), metadata.ino())
+}
+
+/// Returns whether a file is `/dev/null`.
+pub(crate) fn is_null(metadata: &Metadata) -> bool {
+    fs::metadata("/dev/null").is_ok_and(|null| identity(&null) == identity(metadata))
 }

@@ -14,7 +14,7 @@ use rustix::{
 };
 use tempfile::TempPath;
 
-use super::{Target, duplicate, identity, is_dash, target::parent_directory};
+use super::{Target, duplicate, is_dash, is_null, target::parent_directory};
 
 /// An open destination. Dropping it before [`Self::finish`] leaves a regular file unchanged.
 pub(crate) struct OutputFile {
@@ -70,9 +70,7 @@ impl OutputFile {
 
         // Rust reopens a closed standard descriptor as a read-write `/dev/null`. A redirection to
         // `/dev/null` is write-only.
-        let is_null =
-            fs::metadata("/dev/null").is_ok_and(|null| identity(&null) == identity(&metadata));
-        if is_null && access == OFlags::RDWR {
+        if is_null(&metadata) && access == OFlags::RDWR {
             return Err(io::Error::other(
                 "it is closed or discarded; use a file or a pipe",
             ));

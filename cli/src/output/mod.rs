@@ -120,20 +120,29 @@ impl OutputArgs {
         env: &Env,
         console: &mut Console,
     ) -> Result<(), Failure> {
-        if self
+        let text = self.render_with_keys(report, keys, env, console)?;
+        console.print(&text)
+    }
+
+    /// Returns the text that [`Self::show_with_keys`] prints to standard output.
+    pub(crate) fn render_with_keys<D: Serialize>(
+        &self,
+        report: &Report<D>,
+        keys: &[&str],
+        env: &Env,
+        console: &mut Console,
+    ) -> Result<Zeroizing<String>, Failure> {
+        let mut output = self.clone();
+        if output
             .field
-            .as_deref()
-            .is_none_or(|name| keys.contains(&name))
+            .take_if(|name| !keys.contains(&name.as_str()))
+            .is_some()
         {
-            return self.show(report, env, console);
+            console
+                .error("WARNING! -field is ignored, because the new keys are returned only once.");
         }
 
-        console.error("WARNING! -field is ignored, because the new keys are returned only once.");
-        let whole = Self {
-            format: self.format,
-            field: None,
-        };
-        whole.show(report, env, console)
+        output.warn_and_render(report, env, console)
     }
 
     /// Prints a report in the selected format.
@@ -143,13 +152,22 @@ impl OutputArgs {
         env: &Env,
         console: &mut Console,
     ) -> Result<(), Failure> {
+        let text = self.warn_and_render(report, env, console)?;
+        console.print(&text)
+    }
+
+    fn warn_and_render<D: Serialize, F: FieldLookup>(
+        &self,
+        report: &Report<D, F>,
+        env: &Env,
+        console: &mut Console,
+    ) -> Result<Zeroizing<String>, Failure> {
         let format = self.format(env)?;
         // JSON and YAML documents include the warnings.
         if format == Format::Table || self.field.is_some() {
             print_warnings(&report.warnings, console);
         }
-        let text = self.render(report, format, console.is_terminal())?;
-        console.print(&text)
+        self.render(report, format, console.is_terminal())
     }
 
     /// Prints a response that has no data: the `success` line, or in JSON and YAML the response's

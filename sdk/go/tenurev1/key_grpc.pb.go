@@ -39,10 +39,10 @@ type KeyServiceClient interface {
 	// `sys/rotate/recovery/init`. [open]
 	GetRekey(ctx context.Context, in *GetRekeyRequest, opts ...grpc.CallOption) (*GetRekeyResponse, error)
 	// Submits one of the current key shares. Reaching the threshold generates the new shares. Unless
-	// verification is required, they take effect immediately and the old shares stop working. Fails
-	// with INVALID_ARGUMENT if the nonce is wrong, or if the shares do not reconstruct the key; the
-	// latter resets the progress and does not identify the wrong share. Requires `update` and `sudo`
-	// on `sys/rotate/root/update` or `sys/rotate/recovery/update`. [open]
+	// verification is required or `prepare` is set, they take effect immediately and the old shares
+	// stop working. Fails with INVALID_ARGUMENT if the nonce is wrong, or if the shares do not
+	// reconstruct the key; the latter resets the progress and does not identify the wrong share.
+	// Requires `update` and `sudo` on `sys/rotate/root/update` or `sys/rotate/recovery/update`. [open]
 	UpdateRekey(ctx context.Context, in *UpdateRekeyRequest, opts ...grpc.CallOption) (*UpdateRekeyResponse, error)
 	// Cancels a rekey and discards any unverified new shares. Requires `delete` and `sudo` on
 	// `sys/rotate/root/init` or `sys/rotate/recovery/init`. [open]
@@ -332,10 +332,10 @@ type KeyServiceServer interface {
 	// `sys/rotate/recovery/init`. [open]
 	GetRekey(context.Context, *GetRekeyRequest) (*GetRekeyResponse, error)
 	// Submits one of the current key shares. Reaching the threshold generates the new shares. Unless
-	// verification is required, they take effect immediately and the old shares stop working. Fails
-	// with INVALID_ARGUMENT if the nonce is wrong, or if the shares do not reconstruct the key; the
-	// latter resets the progress and does not identify the wrong share. Requires `update` and `sudo`
-	// on `sys/rotate/root/update` or `sys/rotate/recovery/update`. [open]
+	// verification is required or `prepare` is set, they take effect immediately and the old shares
+	// stop working. Fails with INVALID_ARGUMENT if the nonce is wrong, or if the shares do not
+	// reconstruct the key; the latter resets the progress and does not identify the wrong share.
+	// Requires `update` and `sudo` on `sys/rotate/root/update` or `sys/rotate/recovery/update`. [open]
 	UpdateRekey(context.Context, *UpdateRekeyRequest) (*UpdateRekeyResponse, error)
 	// Cancels a rekey and discards any unverified new shares. Requires `delete` and `sudo` on
 	// `sys/rotate/root/init` or `sys/rotate/recovery/init`. [open]

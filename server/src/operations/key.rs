@@ -290,12 +290,15 @@ key_share_call!(
     |call| Administer::Rekey(parse_share_kind(call.target)?, QuorumStep::Update),
     |call, attempts, requester| {
         let kind = parse_share_kind(call.target)?;
-        let update = attempts.update_rekey(kind, share(&call.share), &call.nonce, requester).await?;
+        let update = attempts
+            .update_rekey(kind, share(&call.share), &call.nonce, call.prepare, requester)
+            .await?;
         let shares = update.shares.iter().flatten().map(|share| share.expose().clone());
         Ok(v1::UpdateRekeyResponse {
             complete: update.shares.is_some(),
             shares: shares.collect(),
             in_doubt: update.in_doubt,
+            prepared: update.prepared,
             status: rekey_status(update.status),
         })
     }

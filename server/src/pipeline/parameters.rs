@@ -259,6 +259,7 @@ fn policy_name(message: &str, field: &str) -> Option<String> {
         (_, "request_id" | "page_size" | "page_token")
         | (_, "look" | "listing" | "uuid" | "prefix" | "irrevocable" | "force" | "target")
         | ("CreateTokenRequest", "role" | "orphan")
+        | ("UpdateRekeyRequest", "prepare")
         | ("UnlockUserRequest", _) => return None,
         ("RemovePeerRequest" | "PromotePeerRequest" | "DemotePeerRequest", "name") => {
             "server_id".into()

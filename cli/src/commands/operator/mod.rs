@@ -15,8 +15,6 @@ mod raft;
 mod recover;
 mod recovery_unseal;
 mod rekey;
-mod rekey_backup;
-mod rekey_verify;
 mod rotate;
 mod rotate_config;
 mod seal;

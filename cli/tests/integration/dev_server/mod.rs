@@ -14,6 +14,7 @@ mod migrate;
 mod migrate_only;
 mod namespaces;
 mod proxy_errors;
+mod rekey;
 mod run;
 mod scripting;
 mod sessions;

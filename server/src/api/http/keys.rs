@@ -181,6 +181,7 @@ impl HttpCall for v1::UpdateRekeyRequest {
             target: target(input),
             nonce: key_fields::nonce(input)?,
             share: key_fields::share(&input.fields)?,
+            prepare: false,
         })
     }
 

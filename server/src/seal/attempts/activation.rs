@@ -1,7 +1,10 @@
-//! Completes a rekey once the threshold is reached: generates the new key, and activates it either
-//! immediately or after its shares have been verified.
+//! Completes a rekey once the threshold is reached: generates the new key, and activates it
+//! immediately, after its shares have been delivered, or after they have been verified.
 
-use std::{sync::Weak, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use tenure_core::{
     barrier::{RootKey, shamir::Share},
@@ -16,7 +19,10 @@ use tokio::time::{Instant, sleep};
 use super::{
     collector::{ShareCollector, no_attempt},
     registry::Attempts,
-    slots::{CompletedRekey, PendingVerification, RekeyStatus, RekeyUpdate, ValidatedRekeyPlan},
+    slots::{
+        CompletedRekey, NewKey, PendingVerification, PreparedRekey, RekeyAttempt, RekeyStatus,
+        RekeyUpdate,
+    },
 };
 use crate::{
     error::Error,
@@ -30,65 +36,81 @@ use crate::{
 pub(super) const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Attempts {
-    /// Generates the new key once a threshold of the current shares has been submitted. Activates
-    /// the key, unless the plan requires verification first. `caller` has a strong reference for as
-    /// long as the client is waiting for the response.
+    /// Generates the new key once a threshold of the current shares has been submitted, unless it
+    /// is already prepared. Activates the key, unless the plan requires verification first, or the
+    /// caller wants only to `prepare` it. `caller` has a strong reference for as long as the client
+    /// is waiting for the response.
     pub(super) async fn complete_rekey(
         &self,
         kind: ShareKind,
         submitted: &[Share],
-        nonce: &str,
-        mut status: RekeyStatus,
+        status: RekeyStatus,
+        prepare: bool,
         caller: &Weak<()>,
     ) -> Result<RekeyUpdate, Error> {
-        let (candidate, quorum, plan, shares) =
-            self.generate_candidate(kind, submitted, nonce).await?;
+        let nonce = &status.nonce.clone();
+        let last_share = submitted.last().ok_or_else(no_attempt)?.clone();
 
-        if plan.verify {
-            let mut slots = self.lock_slots();
-            let attempt = slots
-                .rekey(kind)
-                .as_mut()
-                .filter(|a| a.collector.nonce == nonce)
-                .ok_or_else(no_attempt)?;
-            attempt.collector.finish_processing();
+        let prepared_key = self.with_rekey(kind, nonce, |attempt| {
+            let prepared = attempt.prepared.as_ref();
+            prepared.map(|prepared| Arc::clone(&prepared.key))
+        })?;
+        let key = match prepared_key {
+            Some(key) => key,
+            None => Arc::new(self.generate_key(kind, submitted, nonce).await?),
+        };
 
+        let mut response = RekeyUpdate {
+            status,
+            shares: Some(key.shares.clone()),
+            in_doubt: false,
+            prepared: false,
+        };
+
+        if response.status.verify {
             let collector = ShareCollector::default();
-            status.verification_nonce = collector.nonce.clone();
-            attempt.verification = Some(PendingVerification {
-                collector,
-                quorum,
-                candidate,
-            });
-
-            return Ok(RekeyUpdate {
-                status,
-                shares: Some(shares),
-                in_doubt: false,
-            });
+            response.status.verification_nonce = collector.nonce.clone();
+            self.with_rekey(kind, nonce, |attempt| {
+                attempt.collector.finish_processing();
+                attempt.verification = Some(PendingVerification { collector, key });
+            })?;
+        } else if prepare && !key.shares.is_empty() {
+            response.prepared = true;
+            self.with_rekey(kind, nonce, |attempt| {
+                attempt.collector.finish_processing();
+                attempt.prepared = Some(PreparedRekey { last_share, key });
+            })?;
+        } else {
+            let is_caller_waiting = || caller.strong_count() > 0;
+            response.in_doubt = self.activate_key(kind, &key, &is_caller_waiting).await?;
+            self.finish_rekey(kind, nonce, last_share, &response);
         }
 
-        let is_caller_waiting = || caller.strong_count() > 0;
-        let in_doubt = self
-            .activate_key(kind, quorum, &candidate, &is_caller_waiting)
-            .await?;
-
-        let response = RekeyUpdate {
-            status,
-            shares: Some(shares),
-            in_doubt,
-        };
-        self.finish_rekey(kind, nonce, submitted, &response);
         Ok(response)
     }
 
+    /// Calls `access` with the attempt that has this nonce. Fails if the attempt no longer exists.
+    fn with_rekey<T>(
+        &self,
+        kind: ShareKind,
+        nonce: &str,
+        access: impl FnOnce(&mut RekeyAttempt) -> T,
+    ) -> Result<T, Error> {
+        let mut slots = self.lock_slots();
+        let attempt = slots.rekey(kind).as_mut();
+        attempt
+            .filter(|attempt| attempt.collector.nonce == nonce)
+            .map(access)
+            .ok_or_else(no_attempt)
+    }
+
     /// Generates a new key and its shares, PGP-encrypted if requested.
-    async fn generate_candidate(
+    async fn generate_key(
         &self,
         kind: ShareKind,
         submitted: &[Share],
         nonce: &str,
-    ) -> Result<(CandidateKey, ShareQuorum, ValidatedRekeyPlan, Vec<Share>), Error> {
+    ) -> Result<NewKey, Error> {
         let deadline = Instant::now() + Duration::from_millis(REKEY_COMMIT_MS_MAX);
         let (quorum, has_shares, seal_info) = {
             let pinned = self.state.pin_confirmed(deadline).await?;
@@ -101,16 +123,7 @@ impl Attempts {
             )
         };
 
-        let plan = {
-            let mut slots = self.lock_slots();
-            slots
-                .rekey(kind)
-                .as_ref()
-                .filter(|a| a.collector.nonce == nonce)
-                .ok_or_else(no_attempt)?
-                .plan
-                .clone()
-        };
+        let plan = self.with_rekey(kind, nonce, |attempt| attempt.plan.clone())?;
 
         // The plan and the seal disagree on whether the key has shares, so the seal was migrated
         // after the rekey started.
@@ -127,7 +140,11 @@ impl Attempts {
             let root = RootKey::generate(&mut SystemRandom);
             let stored = encrypt_and_verify(provider, &root).await?;
             let candidate = CandidateKey::from_provider(root, stored);
-            return Ok((candidate, quorum, plan, Vec::new()));
+            return Ok(NewKey {
+                candidate,
+                quorum,
+                shares: Vec::new(),
+            });
         }
 
         let (mut candidate, shares) =
@@ -147,7 +164,11 @@ impl Attempts {
             });
         }
 
-        Ok((candidate, quorum, plan, shares))
+        Ok(NewKey {
+            candidate,
+            quorum,
+            shares,
+        })
     }
 
     /// Commits the new key, unless the caller has stopped waiting for its shares. Returns `true` if
@@ -155,13 +176,15 @@ impl Attempts {
     pub(super) async fn activate_key(
         &self,
         kind: ShareKind,
-        quorum: ShareQuorum,
-        candidate: &CandidateKey,
+        key: &NewKey,
         is_caller_waiting: &(dyn Fn() -> bool + Sync),
     ) -> Result<bool, Error> {
+        let NewKey {
+            candidate, quorum, ..
+        } = key;
         let deadline = Instant::now() + Duration::from_millis(REKEY_COMMIT_MS_MAX);
         let committed = self.state.commit(deadline, |root| {
-            let txn = rekey(root.view, &quorum, candidate, root.now, &mut SystemRandom)?;
+            let txn = rekey(root.view, quorum, candidate, root.now, &mut SystemRandom)?;
             if !is_caller_waiting() {
                 let message = "the caller disconnected before receiving the new key shares; the old \
                      ones remain valid";
@@ -219,15 +242,14 @@ impl Attempts {
         &self,
         kind: ShareKind,
         nonce: &str,
-        submitted: &[Share],
+        last_share: Share,
         response: &RekeyUpdate,
     ) {
         let mut slots = self.lock_slots();
         slots
             .rekey(kind)
             .take_if(|attempt| attempt.collector.nonce == nonce);
-        let Some(last) = submitted.last() else { return };
-        slots.completed = Some(CompletedRekey::new(kind, nonce, last.clone(), response));
+        slots.completed = Some(CompletedRekey::new(kind, nonce, last_share, response));
         drop(slots);
         let attempts = self.clone();
         tokio::spawn(async move {

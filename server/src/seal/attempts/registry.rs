@@ -92,6 +92,6 @@ impl Attempts {
             .into_iter()
             .flatten()
             .filter_map(|attempt| attempt.verification.as_ref());
-        verifications.any(|verification| verification.candidate.has_share(&share))
+        verifications.any(|verification| verification.key.candidate.has_share(&share))
     }
 }

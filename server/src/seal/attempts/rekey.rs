@@ -10,6 +10,7 @@ use tenure_core::{
     token::ShareKind,
     types::UnixMillis,
 };
+use tonic::Code;
 
 use super::{
     collector::{ShareCollector, attempt_in_progress, no_attempt},
@@ -81,7 +82,11 @@ fn attempt_status(attempt: Option<&RekeyAttempt>, required: u8) -> RekeyStatus {
         nonce: attempt.collector.nonce.clone(),
         shares: attempt.plan.shares,
         threshold: attempt.plan.threshold,
-        progress: attempt.collector.progress(),
+        progress: match attempt.prepared {
+            // Only the last share must be submitted again.
+            Some(_) => required.saturating_sub(1),
+            None => attempt.collector.progress(),
+        },
         required,
         verify: attempt.plan.verify,
         verification_nonce: attempt
@@ -93,6 +98,12 @@ fn attempt_status(attempt: Option<&RekeyAttempt>, required: u8) -> RekeyStatus {
         fingerprints: pgp::fingerprints(&attempt.plan.pgp),
         backup: attempt.plan.backup,
     }
+}
+
+fn awaiting_last_share() -> Error {
+    let message = "the new key shares were generated, but their delivery was not confirmed; submit the \
+         share that reached the threshold again, or cancel the rekey";
+    Error::new(Code::FailedPrecondition, "ATTEMPT_UNDER_WAY", message)
 }
 
 impl Attempts {
@@ -130,6 +141,7 @@ impl Attempts {
             plan,
             collector: ShareCollector::started_by(requester),
             verification: None,
+            prepared: None,
         });
         tracing::info!(?kind, shares, threshold, "rekey started");
         Ok(attempt_status(Some(attempt), required))
@@ -206,6 +218,7 @@ impl Attempts {
     }
 
     /// Submits a current share. The share that reaches the threshold generates the new shares.
+    /// With `prepare`, they take effect only when that share is submitted again without it.
     ///
     /// # Errors
     /// There is no attempt, the nonce is wrong, the share is invalid, or the shares do not
@@ -215,6 +228,7 @@ impl Attempts {
         kind: ShareKind,
         share: Share,
         nonce: &str,
+        prepare: bool,
         requester: &Requester<'_>,
     ) -> Result<RekeyUpdate, Error> {
         let current = self.current_shares(requester).await?;
@@ -235,7 +249,16 @@ impl Attempts {
             }
 
             current.check(&share)?;
-            let threshold_shares = attempt.collector.add(share, nonce, required)?;
+            let needed = match &attempt.prepared {
+                None => required,
+                Some(prepared) if prepared.last_share == share => 1,
+                Some(_) => {
+                    attempt.collector.check_nonce(nonce)?;
+                    return Err(awaiting_last_share());
+                }
+            };
+
+            let threshold_shares = attempt.collector.add(share, nonce, needed)?;
             (attempt_status(Some(attempt), required), threshold_shares)
         };
 
@@ -244,6 +267,7 @@ impl Attempts {
                 status,
                 shares: None,
                 in_doubt: false,
+                prepared: false,
             });
         };
 
@@ -260,7 +284,7 @@ impl Attempts {
         let weak_caller = Arc::downgrade(&caller);
         let attempt = nonce.to_owned();
         let task = tokio::spawn(async move {
-            let result = attempts.complete_rekey(kind, &submitted, &attempt, status, &weak_caller);
+            let result = attempts.complete_rekey(kind, &submitted, status, prepare, &weak_caller);
             let result = result.await;
             if result.is_err() {
                 attempts.resume_rekey(kind, &attempt);

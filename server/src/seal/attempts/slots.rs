@@ -49,6 +49,7 @@ pub(super) struct RekeyAttempt {
     pub(super) plan: ValidatedRekeyPlan,
     pub(super) collector: ShareCollector,
     pub(super) verification: Option<PendingVerification>,
+    pub(super) prepared: Option<PreparedRekey>,
 }
 
 impl RekeyAttempt {
@@ -94,6 +95,8 @@ pub struct RekeyUpdate {
     pub shares: Option<Vec<Share>>,
     /// Whether it is unknown if the new shares took effect.
     pub in_doubt: bool,
+    /// Whether the new shares take effect only when the last share is submitted again.
+    pub prepared: bool,
 }
 
 /// A completed rekey. The final request can be repeated, because its response is the only copy of
@@ -142,8 +145,24 @@ impl CompletedRekey {
 /// New shares that await verification.
 pub(super) struct PendingVerification {
     pub(super) collector: ShareCollector,
-    pub(super) quorum: ShareQuorum,
+    pub(super) key: Arc<NewKey>,
+}
+
+/// A generated key that is not in effect yet.
+pub(super) struct NewKey {
     pub(super) candidate: CandidateKey,
+    /// The proof that a quorum authorized the key.
+    pub(super) quorum: ShareQuorum,
+    /// The key's shares, PGP-encrypted if requested. Empty if a provider protects the key.
+    pub(super) shares: Vec<Share>,
+}
+
+/// New shares that were returned to the last key holder, whose client has yet to confirm that it
+/// delivered them. They never change, so a confirmation cannot activate shares that nobody has.
+pub(super) struct PreparedRekey {
+    /// The share that reached the threshold. Only its holder may read or activate the new shares.
+    pub(super) last_share: Share,
+    pub(super) key: Arc<NewKey>,
 }
 
 /// A generate-root attempt in progress.

@@ -31,7 +31,7 @@ fn verification_status(verification: Option<&PendingVerification>) -> Verificati
     let Some(verification) = verification else {
         return VerificationStatus::default();
     };
-    let (shares, threshold) = verification.candidate.shares_and_threshold();
+    let (shares, threshold) = verification.key.candidate.shares_and_threshold();
     VerificationStatus {
         started: true,
         nonce: verification.collector.nonce.clone(),
@@ -97,15 +97,15 @@ impl Attempts {
             let mut slots = self.lock_slots();
             let attempt = slots.rekey(kind).as_mut().ok_or_else(no_attempt)?;
             let verification = attempt.verification.as_mut().ok_or_else(no_attempt)?;
-            let (_, threshold) = verification.candidate.shares_and_threshold();
+            let (_, threshold) = verification.key.candidate.shares_and_threshold();
             check_length(&share, threshold)?;
-            if !verification.candidate.has_share(&share) {
+            if !verification.key.candidate.has_share(&share) {
                 return Err(unknown_share());
             }
 
             let complete = verification.collector.add(share, nonce, threshold)?;
             if let Some(shares) = &complete
-                && !verification.candidate.matches_shares(shares)
+                && !verification.key.candidate.matches_shares(shares)
             {
                 verification.collector.finish_processing();
                 return Err(SealError::WrongShares.into());
@@ -157,9 +157,7 @@ impl Attempts {
         verification: PendingVerification,
     ) -> Result<(), Error> {
         // The holders already have their new shares, so commit even if the caller has disconnected.
-        let result = self
-            .activate_key(kind, verification.quorum, &verification.candidate, &|| true)
-            .await;
+        let result = self.activate_key(kind, &verification.key, &|| true).await;
 
         let mut slots = self.lock_slots();
         let slot = slots.rekey(kind);

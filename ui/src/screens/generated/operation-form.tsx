@@ -67,6 +67,8 @@ interface Props {
   check?: (parameters: string[], changes: Change[]) => Promise<void> | void;
   /** Returns a CLI command that is more specific than `tenure write`. */
   command?: (parameters: string[], entries: Entry[]) => string;
+  /** Replaces the HTTP request. Its response cannot be wrapped. */
+  send?: (body: Data) => Promise<Omit<Outcome, "parameters">>;
   onDone: (outcome: Outcome) => void;
   /** Runs after each attempt, whether or not it succeeded. */
   onSettled?: () => void;
@@ -155,8 +157,9 @@ async function submit(
     enforcement: await findEnforcement(props, values, { ...latest, ...toBody(entries) }),
   };
   if (hasLosses(losses) && !sameJson(losses, accepted)) return losses;
-  const body = operation.freeform ? json : toBody([...fixedEntries(props), ...entries]);
-  const result = await execute(operation, backend.path(operation, values), body, wrapTtl);
+  const body = toBody([...fixedEntries(props), ...entries]);
+  const result = await (props.send?.(body) ??
+    execute(operation, backend.path(operation, values), operation.freeform ? json : body, wrapTtl));
   // The write has succeeded, even if it renamed the object or this read fails.
   const stored = latest && (await target?.reread?.().catch(() => undefined));
   props.onDone({
@@ -273,7 +276,8 @@ export function OperationForm(props: Props) {
       onInput={(wrapTtl) => update({ wrapTtl })}
     />
   );
-  const mayWrap = !wraps && !stores && operation.method !== "DELETE" && !path.startsWith("sys/wrapping/");
+  const mayWrap =
+    !wraps && !stores && !props.send && operation.method !== "DELETE" && !path.startsWith("sys/wrapping/");
   return (
     <>
       <Form onSubmit={onSubmit}>

@@ -12,6 +12,7 @@ import { type Section, shapeOf } from "./catalog";
 import { ObjectForm } from "./object-form";
 import type { Operation } from "./openapi";
 import { ParameterFields } from "./operation-form";
+import { RekeyForm, rekeyTarget } from "./rekey";
 import type { TabContext } from "./tab-context";
 import { TaskPage } from "./task";
 
@@ -121,6 +122,13 @@ export function Operations({ tab, sections }: { tab: TabContext; sections: Secti
       danger: method === "DELETE" || (method === "POST" && DESTRUCTIVE.test(template)),
     };
     const title = `${task.title} ${backend.prefix}${template}`;
+    const target = rekeyTarget(backend, selected);
+    if (target !== undefined)
+      return (
+        <Page title={title} crumbs={tab.crumbs}>
+          <RekeyForm key={title} backend={backend} operation={selected} target={target} />
+        </Page>
+      );
     const update = asUpdate(backend, sections, selected);
     if (update)
       return (

@@ -400,7 +400,7 @@ const UNCONSTRAINED_FIELDS: &str = "
     DeleteNamespaceRequest name
     StartRekeyRequest target
     GetRekeyRequest target
-    UpdateRekeyRequest target
+    UpdateRekeyRequest target prepare
     CancelRekeyRequest target
     GetRekeyVerificationRequest target
     VerifyRekeyRequest target

@@ -3,12 +3,9 @@
 use serde::Serialize;
 use tenure_client::{Client, proto::RekeyVerificationStatus};
 
-use super::{
-    super::common::Context,
-    key_share,
-    rekey::{PROMPT_LABEL, RekeyArgs, not_started_error},
-};
+use super::{RekeyArgs, read_submission};
 use crate::{
+    commands::common::Context,
     failure::{Failure, code},
     output::{Report, key_values},
 };
@@ -31,18 +28,7 @@ pub(super) async fn submit_verification(
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
     let target = args.target.to_proto();
-    let nonce = match &args.nonce {
-        Some(nonce) => nonce.clone(),
-        None => {
-            let status = client.rekey_verification(target).await;
-            let status = status.map_err(|error| Failure::call("reading status", &error))?;
-            if !status.started {
-                return Err(not_started_error("no rekey verification"));
-            }
-            key_share::require_nonce(status.nonce)?
-        }
-    };
-    let share = key_share::read(args.key.as_deref(), PROMPT_LABEL, context).await?;
+    let (nonce, share) = read_submission(args, client, context).await?;
     let response = client
         .verify_rekey(target, &nonce, &share)
         .await

@@ -1,34 +1,37 @@
 //! `tenure operator rekey`: generates new unseal keys or recovery keys.
 
-use std::fmt::Write;
+mod backup;
+mod submit;
+mod verify;
 
-use base64::{Engine, engine::general_purpose::STANDARD};
-use clap::{Args, ValueEnum};
+use clap::{ArgAction, Args, ValueEnum};
 use serde::Serialize;
 use tenure_client::{
     Client,
     proto::{RekeyStatus, RekeyTarget, StartRekeyRequest},
 };
+use zeroize::Zeroizing;
 
-use super::{
-    super::common::{CommonArgs, Context},
-    key_share, pgp_key, rekey_backup,
-    rekey_verify::{show_verification, submit_verification},
+use self::{
+    submit::submit_key_share,
+    verify::{show_verification, submit_verification},
 };
+use super::{key_share, pgp_key};
 use crate::{
+    commands::common::{CommonArgs, Context},
     failure::{Failure, code},
     output::{Report, key_values},
 };
 
 /// The prompt's label.
-pub(super) const PROMPT_LABEL: &str = "Key";
+const PROMPT_LABEL: &str = "Key";
 
 /// Flags of `tenure operator rekey`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RekeyArgs {
     /// Key share: - for standard input, or @file. Default: prompt without echo
     #[arg(value_name = "-|@FILE")]
-    pub(super) key: Option<String>,
+    key: Option<String>,
 
     /// Start a rekey with -key-shares and -key-threshold
     #[arg(long, conflicts_with_all = ["cancel", "status", "key"])]
@@ -42,18 +45,18 @@ pub(crate) struct RekeyArgs {
     #[arg(long, conflicts_with = "key")]
     status: bool,
 
-    /// With -init, require verification before the new keys take effect. Otherwise, submit a new
-    /// key for verification
+    /// With -init, the new keys take effect only after a quorum of them is submitted, instead of
+    /// once they are printed. Otherwise, submit a new key for verification
     #[arg(long)]
     verify: bool,
 
     /// Keys to replace: barrier (unseal keys) or recovery
     #[arg(long, value_enum, default_value_t = Target::Barrier)]
-    pub(super) target: Target,
+    target: Target,
 
     /// Nonce that -init printed. Default: the nonce of the current attempt
     #[arg(long, value_name = "NONCE")]
-    pub(super) nonce: Option<String>,
+    nonce: Option<String>,
 
     /// Number of new key shares, from 1 to 255. Default: 5, or none for an auto-unseal root key
     #[arg(short = 'n', long, value_name = "COUNT")]
@@ -69,9 +72,11 @@ pub(crate) struct RekeyArgs {
     #[arg(long, value_name = "FILES", value_delimiter = ',', requires = "init")]
     pgp_keys: Vec<String>,
 
-    /// With -init and -pgp-keys, also store the encrypted keys in the cluster
-    #[arg(long, requires_all = ["init", "pgp_keys"])]
-    backup: bool,
+    /// With -init and -pgp-keys, also store the encrypted keys in the cluster. Default: true
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
+          value_name = "BOOL", hide_possible_values = true, action = ArgAction::Set,
+          requires_ifs = [("true", "init"), ("true", "pgp_keys")])]
+    backup: Option<bool>,
 
     /// Print the backup of the encrypted keys
     #[arg(long, conflicts_with_all = ["init", "cancel", "status", "verify", "backup_delete", "key"])]
@@ -82,19 +87,19 @@ pub(crate) struct RekeyArgs {
     backup_delete: bool,
 
     #[command(flatten)]
-    pub(super) common: CommonArgs,
+    common: CommonArgs,
 }
 
 /// The keys to replace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Target {
+enum Target {
     #[value(alias = "root")]
     Barrier,
     Recovery,
 }
 
 impl Target {
-    pub(super) fn to_proto(self) -> RekeyTarget {
+    fn to_proto(self) -> RekeyTarget {
         match self {
             Self::Barrier => RekeyTarget::Root,
             Self::Recovery => RekeyTarget::Recovery,
@@ -117,31 +122,17 @@ struct StatusBody {
     backup: bool,
 }
 
-/// The fields of a completed rekey.
-#[derive(Serialize)]
-struct KeysBody {
-    nonce: String,
-    complete: bool,
-    keys: Vec<String>,
-    keys_base64: Vec<String>,
-    verification_required: bool,
-    verification_nonce: String,
-    pgp_fingerprints: Vec<String>,
-    backup: bool,
-}
-
 pub(crate) async fn run(args: RekeyArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    // Validate the format first: the keys are returned only once, and a later error would lose
-    // them.
+    // Reject an invalid format before anything changes.
     args.common.output.format(context.env)?;
 
     let target = args.target.to_proto();
     if args.backup_retrieve {
-        return rekey_backup::retrieve(&client, target, &args.common, context).await;
+        return backup::retrieve(&client, target, &args.common, context).await;
     }
     if args.backup_delete {
-        return rekey_backup::delete(&client, target, context).await;
+        return backup::delete(&client, target, context).await;
     }
 
     if args.init {
@@ -152,7 +143,7 @@ pub(crate) async fn run(args: RekeyArgs, context: &mut Context<'_>) -> Result<u8
             threshold,
             require_verification: args.verify,
             pgp_keys: pgp_key::read_all(&args.pgp_keys)?,
-            backup: args.backup,
+            backup: args.backup.unwrap_or(!args.pgp_keys.is_empty()),
         };
 
         let status = client
@@ -214,113 +205,43 @@ async fn shares_and_threshold(args: &RekeyArgs, client: &Client) -> Result<(u32,
     ))
 }
 
-pub(super) fn not_started_error(operation: &str) -> Failure {
-    Failure::local(format!(
-        "Error: {operation} is in progress. Start a rekey with \"tenure operator rekey -init\""
-    ))
-}
-
-async fn submit_key_share(
+/// Returns the nonce of the rekey, or with `-verify` of its verification, and reads a key share.
+async fn read_submission(
     args: &RekeyArgs,
     client: &Client,
     context: &mut Context<'_>,
-) -> Result<u8, Failure> {
-    let target = args.target.to_proto();
+) -> Result<(String, Zeroizing<Vec<u8>>), Failure> {
     let nonce = match &args.nonce {
         Some(nonce) => nonce.clone(),
-        None => {
-            let status = client.rekey_status(target).await;
-            let status = status.map_err(|error| Failure::call("reading rekey status", &error))?;
-            if !status.started {
-                return Err(not_started_error("no rekey"));
-            }
-            key_share::require_nonce(status.nonce)?
-        }
+        None => current_nonce(args, client).await?,
     };
-
     let share = key_share::read(args.key.as_deref(), PROMPT_LABEL, context).await?;
-    let response = client
-        .update_rekey(target, &nonce, &share)
-        .await
-        .map_err(|error| Failure::call("posting rekey key", &error))?;
-    let status = response.status.unwrap_or_default();
-    if !response.complete {
-        return show_status(args, &status, context);
-    }
 
-    if response.in_doubt {
-        context.console.error(
-            "WARNING! The active node failed during the rekey, so the new keys may or may \
-             not be in effect.\nKeep both the old and the new keys until one set has \
-             unsealed a server.",
-        );
-    }
-
-    let body = KeysBody {
-        nonce: status.nonce,
-        complete: true,
-        keys: response.shares.iter().map(hex::encode).collect(),
-        keys_base64: response
-            .shares
-            .iter()
-            .map(|key| STANDARD.encode(key))
-            .collect(),
-        verification_required: status.verification_required,
-        verification_nonce: status.verification_nonce,
-        pgp_fingerprints: status.pgp_fingerprints,
-        backup: status.backup,
-    };
-
-    let report = Report::flat(keys_text(&body, status.threshold), body)?;
-    let output = &args.common.output;
-    if response.shares.is_empty() {
-        output.show(&report, context.env, context.console)?;
-    } else {
-        output.show_with_keys(
-            &report,
-            &["keys", "keys_base64"],
-            context.env,
-            context.console,
-        )?;
-    }
-
-    Ok(code::OK)
+    Ok((nonce, share))
 }
 
-fn keys_text(body: &KeysBody, threshold: u32) -> String {
-    let mut text = String::new();
-    let shares = body.keys.len();
-    if shares == 0 {
-        return "Success! Replaced the root key. The seal provider protects the new key.\n"
-            .to_owned();
-    }
-
-    for (index, key) in body.keys_base64.iter().enumerate() {
-        // Writing to a `String` cannot fail.
-        let _ = write!(text, "Key {}", index + 1);
-        let _ = match body.pgp_fingerprints.get(index) {
-            Some(fingerprint) => writeln!(text, " fingerprint: {fingerprint}; value: {key}"),
-            None => writeln!(text, ": {key}"),
-        };
-    }
-
-    if body.verification_required {
-        let _ = write!(
-            text,
-            "\nVerification Nonce: {}\n\nThe {shares} new keys are not in effect yet. \
-             Verify {threshold} of them with\n\"tenure operator rekey -verify\". Until then, \
-             the old keys remain valid. If you\nlose the new keys, start the rekey again.\n",
-            body.verification_nonce
-        );
+async fn current_nonce(args: &RekeyArgs, client: &Client) -> Result<String, Failure> {
+    let target = args.target.to_proto();
+    let (operation, status) = if args.verify {
+        let status = client.rekey_verification(target).await;
+        (
+            "rekey verification",
+            status.map(|status| (status.started, status.nonce)),
+        )
     } else {
-        let _ = write!(
-            text,
-            "\nThe {shares} new keys are in effect, with a threshold of {threshold}. The \
-             old keys are no\nlonger valid. The new keys are shown only once.\n"
-        );
+        let status = client.rekey_status(target).await;
+        ("rekey", status.map(|status| (status.started, status.nonce)))
+    };
+
+    let (is_started, nonce) =
+        status.map_err(|error| Failure::call(&format!("reading {operation} status"), &error))?;
+    if !is_started {
+        return Err(Failure::local(format!(
+            "Error: no {operation} is in progress. Start a rekey with \"tenure operator rekey -init\""
+        )));
     }
 
-    text
+    key_share::require_nonce(nonce)
 }
 
 fn show_status(

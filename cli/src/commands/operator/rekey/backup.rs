@@ -7,8 +7,8 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::Serialize;
 use tenure_client::{Client, proto::RekeyTarget};
 
-use super::super::common::{CommonArgs, Context};
 use crate::{
+    commands::common::{CommonArgs, Context},
     failure::{Failure, code},
     output::Report,
 };
