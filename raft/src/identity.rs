@@ -28,15 +28,15 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use crate::{
-    files,
+    data_dir::{
+        files,
+        layout::{CERTIFICATE_FILE, IDENTITY_FILE, KEY_FILE},
+    },
     limits::{BASELINE_CLUSTER_VERSION, CLUSTER_VERSION},
     tls::{self, PeerTlsOptions},
     types::NodeId,
 };
 
-const KEY_FILE: &str = "identity.key";
-const CERTIFICATE_FILE: &str = "identity.crt";
-const IDENTITY_FILE: &str = "node";
 /// Name in the self-signed certificates. It is never verified.
 const CERTIFICATE_NAME: &str = "tenure-peer";
 

@@ -9,7 +9,6 @@
 //!
 //! It also revives the only member of a cluster when its log has lost data: see [`LogFault`].
 
-mod remains;
 mod removal_check;
 mod replay;
 
@@ -18,31 +17,25 @@ use std::{
     io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
-use fs_err::File;
-use openraft::{
-    EntryPayload,
-    storage::{RaftLogStorage, RaftLogStorageExt},
-};
+use openraft::EntryPayload;
 use prost::Message;
 use tenure_proto::internal as wire;
 
-pub use self::remains::LogFault;
-use self::replay::is_suspect;
+use self::replay::Inspection;
+pub use crate::storage::LogFault;
 use crate::{
     batch,
     clock::{SystemClock, WallClock},
-    codec, completeness, fence, files,
+    codec,
+    data_dir::{completeness, files, layout::INITIAL_MEMBERS_FILE},
+    fence,
     identity::{IdentityError, NodeIdentity},
     limits::{FENCE_CLUSTER_VERSION, FORMAT},
-    log::{self, LogError, Salvage},
-    node::INITIAL_MEMBERS_FILE,
     removal,
-    repair_record::RepairRecord,
-    state::{AppliedInfo, NoObserver},
-    storage::{self, Inspection, OpenError},
+    state::AppliedInfo,
+    storage::{self, Accepted, Mode, OpenError},
     txn::Op,
     types::{Command, Entry, LogId, Member, Membership, NodeId, Role, Vote},
 };
@@ -59,9 +52,6 @@ pub enum RecoverError {
     /// Another process is using the directory.
     #[error("this node's server, or another recovery, is running: stop it first")]
     Running,
-    /// The node's log is not the one that the operator confirmed.
-    #[error("the data directory changed while the recovery was being confirmed: try again")]
-    Changed,
     /// The node is not in the membership.
     #[error("this node is not a cluster member: it was removed or never joined")]
     NotMember,
@@ -75,14 +65,6 @@ pub enum RecoverError {
     /// The node is already the only member.
     #[error("this node is already the only member of its cluster: start it normally")]
     AlreadySoleMember,
-    /// The log has lost data, which the node may have promised to other members.
-    #[error(
-        "this node's Raft log is damaged or has lost data, and its cluster has other members. \
-         Recover one of those instead. If the node starts, it has repaired its log: stop it and try \
-         again. Otherwise move its data directory aside, and join the cluster as a new node. If \
-         no member can be recovered, restore a snapshot"
-    )]
-    LostWithOtherMembers,
     /// Reading the identity failed.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -97,25 +79,17 @@ pub enum RecoverError {
 impl From<OpenError> for RecoverError {
     fn from(error: OpenError) -> Self {
         match error {
-            // RocksDB reports a held lock only in the error text.
-            OpenError::Log(LogError::Rocks(error)) if is_locked(error.as_ref()) => Self::Running,
+            OpenError::Io(error) if error.kind() == io::ErrorKind::WouldBlock => Self::Running,
             error => Self::Storage(error),
         }
     }
-}
-
-fn is_locked(text: &str) -> bool {
-    text.contains("While lock file") || text.contains("lock hold by")
 }
 
 /// A stopped node opened for recovery. Its server cannot start while this value exists.
 pub struct SurvivingNode {
     data_dir: PathBuf,
     identity: NodeIdentity,
-    _lock: Option<File>,
-    /// The remains of a log that does not open.
-    salvage: Option<Salvage>,
-    vote: Option<Vote>,
+    storage: Accepted,
     /// The last entry in its state or log.
     last_log_id: LogId,
     /// The revision and time after that entry.
@@ -149,17 +123,15 @@ impl SurvivingNode {
             return Err(RecoverError::NotOwner(data_dir.to_owned(), owner));
         }
 
-        let lock = log::lock_out_writers(data_dir).map_err(|error| match error.kind() {
-            io::ErrorKind::WouldBlock => RecoverError::Running,
-            _ => error.into(),
-        })?;
-        let (found, salvage) = remains::inspect(data_dir, &identity).await?;
-        let last_log_id = found.last.ok_or(RecoverError::NotMember)?;
+        let mode = Mode::Recover(identity.node_id);
+        let storage = storage::examine(data_dir, identity.cluster_id, mode).await?;
+        let last_log_id = storage.last().ok_or(RecoverError::NotMember)?;
+        let found = Inspection::read(&storage, &identity.cluster_id).map_err(OpenError::from)?;
 
         let is_fenced = fence::file::load(data_dir)?.is_some();
         let is_removed = removal::is_stored(data_dir)?
             || is_leaving(found.membership.membership(), identity.node_id);
-        let is_out_of_service = is_fenced || is_removed || salvage.is_some();
+        let is_out_of_service = is_fenced || is_removed || storage.log_fault().is_some();
         check_membership(&found, identity.node_id, is_out_of_service)?;
 
         let first_revision = batch::first_restored_revision(found.applied.revision)
@@ -172,11 +144,9 @@ impl SurvivingNode {
 
         Ok(Self {
             data_dir: data_dir.to_owned(),
-            is_suspect: is_suspect(&found, identity.node_id),
+            is_suspect: storage.keeps_damaged_state() || found.has_diverged(identity.node_id),
             identity,
-            _lock: lock,
-            salvage,
-            vote: found.vote,
+            storage,
             last_log_id,
             applied: found.applied,
             members: members.collect(),
@@ -237,14 +207,19 @@ impl SurvivingNode {
         self.is_suspect
     }
 
-    /// Returns why the node's log does not open, if it does not.
+    /// Returns whether the recovery rebuilds a damaged state from the snapshot and the log.
+    pub fn rebuilds_state(&self) -> bool {
+        self.storage.rebuilds_state()
+    }
+
+    /// Returns what the recovery loses, if no start accepts the node's log.
     pub fn log_fault(&self) -> Option<LogFault> {
-        self.salvage.as_ref().map(LogFault::from_salvage)
+        self.storage.log_fault().cloned()
     }
 
     /// Returns whether a leader has contradicted the node. That leader's cluster may still run.
     pub fn is_forked(&self) -> bool {
-        self.log_fault() == Some(LogFault::Forked)
+        self.storage.is_forked()
     }
 
     /// Returns the ID that the recovery will have. There is none below cluster version 7.
@@ -286,66 +261,21 @@ impl SurvivingNode {
     ///
     /// # Errors
     /// Fails on a disk error. The recovery can be retried.
-    pub async fn make_sole_member(mut self, writes: Vec<Op>) -> Result<(), RecoverError> {
-        let term = self.highest_term() + 1;
+    pub async fn make_sole_member(self, writes: Vec<Op>) -> Result<(), RecoverError> {
+        let term = self.storage.highest_term() + 1;
         let entries = self.recovery_entries(term, writes)?;
 
         // Vote for this node, so that no other candidate gets its vote in this term.
         let vote = Vote::new(term, self.identity.node_id);
-        match self.salvage.take() {
-            Some(salvage) => self.restart_log(salvage, vote, &entries)?,
-            None => self.extend_log(vote, entries).await?,
-        }
+
+        // The member list that was saved at join time must no longer be trusted.
+        files::remove_file_if_exists(&self.data_dir.join(INITIAL_MEMBERS_FILE))?;
+        self.storage.recover(vote, entries).await?;
 
         // Only now can the node no longer count for its old cluster's quorum.
         completeness::remove(&self.data_dir)?;
         removal::clear(&self.data_dir)?;
         Ok(fence::file::remove(&self.data_dir)?)
-    }
-
-    /// Returns the highest term in which the node may have voted or stored an entry.
-    fn highest_term(&self) -> u64 {
-        let voted_term = self.vote.as_ref().map_or(0, |vote| vote.leader_id.term);
-        let marked = self
-            .salvage
-            .as_ref()
-            .and_then(|salvage| salvage.mark()?.last);
-        let marked_term = marked.map_or(0, |last| last.committed_leader_id().term);
-
-        self.last_term().max(voted_term).max(marked_term)
-    }
-
-    async fn extend_log(&self, vote: Vote, entries: Vec<Entry>) -> Result<(), RecoverError> {
-        let cluster_id = self.identity.cluster_id;
-        let mut log = storage::open(&self.data_dir, cluster_id, Arc::new(NoObserver))
-            .await?
-            .log;
-        let last_log_id = log.get_log_state().await?.last_log_id;
-        if last_log_id != Some(self.last_log_id) || log.vote() != self.vote {
-            return Err(RecoverError::Changed);
-        }
-
-        self.distrust_initial_members()?;
-        log.save_vote(&vote).await?;
-        log.blocking_append(entries)
-            .await
-            .map_err(io::Error::other)?;
-        log.close();
-        Ok(())
-    }
-
-    fn restart_log(&self, salvage: Salvage, vote: Vote, entries: &[Entry]) -> io::Result<()> {
-        if !salvage.is_forked() {
-            RepairRecord::load(&self.data_dir)?.add("Raft log");
-        }
-
-        self.distrust_initial_members()?;
-        salvage.restart_log(vote, entries)
-    }
-
-    /// Removes the member list that was saved at join time.
-    fn distrust_initial_members(&self) -> io::Result<()> {
-        files::remove_file_if_exists(&self.data_dir.join(INITIAL_MEMBERS_FILE))
     }
 
     fn record(&self, id: u64) -> wire::Recovery {

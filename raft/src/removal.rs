@@ -5,9 +5,12 @@ use std::{io, path::Path};
 
 use tonic::Status;
 
-use crate::{files, identity, limits::REMOVAL_CLUSTER_VERSION, peer_server::committed_removal};
-
-const FILE: &str = "removed";
+use crate::{
+    data_dir::{files, layout::REMOVED_FILE},
+    identity,
+    limits::REMOVAL_CLUSTER_VERSION,
+    peer_server::committed_removal,
+};
 
 /// Returns whether a peer's rejection shows that a node's own cluster committed its removal, given
 /// that node's last membership and recovery. A recovered node, or one that was started from an old
@@ -24,14 +27,14 @@ pub(crate) fn store(data_dir: &Path) -> io::Result<()> {
     identity::require_cluster_version(data_dir, REMOVAL_CLUSTER_VERSION)
         .map_err(io::Error::other)?;
 
-    files::replace_file(&data_dir.join(FILE), &[])
+    files::replace_file(&data_dir.join(REMOVED_FILE), &[])
 }
 
 pub(crate) fn is_stored(data_dir: &Path) -> io::Result<bool> {
-    fs_err::exists(data_dir.join(FILE))
+    fs_err::exists(data_dir.join(REMOVED_FILE))
 }
 
 pub(crate) fn clear(data_dir: &Path) -> io::Result<()> {
-    files::remove_file_if_exists(&data_dir.join(FILE))?;
+    files::remove_file_if_exists(&data_dir.join(REMOVED_FILE))?;
     files::sync_dir(data_dir)
 }

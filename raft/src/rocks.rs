@@ -11,8 +11,10 @@ use rocksdb::{
 use tenure_platform::is_simulated;
 
 use crate::{
-    damage::{check_record_types, invalidate_record_types},
-    files,
+    data_dir::{
+        damage::{check_record_types, invalidate_record_types},
+        files,
+    },
     types::Entry,
 };
 
@@ -171,7 +173,8 @@ pub(crate) fn rebuild_log_manifest(dir: &Path) -> io::Result<()> {
     }
 }
 
-fn open_for_reading(dir: &Path, options: &Options) -> io::Result<DB> {
+/// Opens a database read-only. With the options of a start, this fails wherever that would.
+pub(crate) fn open_for_reading(dir: &Path, options: &Options) -> io::Result<DB> {
     check_record_types(dir)?;
     DB::open_for_read_only(options, dir, false).map_err(io::Error::other)
 }
@@ -291,7 +294,7 @@ fn common_options(memtables_per_flush: i32) -> Result<Options, rocksdb::Error> {
 
     options.create_if_missing(true);
     // Verify checksums on every read, and stop writes after a background error. Damage that a
-    // compaction finds is exempt; see `damage::on_compaction_damage`.
+    // compaction finds is exempt; see `data_dir::damage::on_compaction_damage`.
     options.set_paranoid_checks(true);
     // Values are encrypted, so they do not compress.
     options.set_compression_type(DBCompressionType::None);

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use tenure_raft::marker::Marker;
+use tenure_raft::log::marker::Marker;
 use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::lostwrite::Disk;
 use tenure_tests::process::copy_dir;

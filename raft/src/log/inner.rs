@@ -11,7 +11,7 @@ use rocksdb::{DB, Options, WriteBatch};
 use tokio::sync::watch;
 
 use super::{keys, memory::LogCache, sync::SYNC_THREADS};
-use crate::{codec, damage::Damage, rocks, state::AppliedInfo, types::LogId};
+use crate::{codec, data_dir::damage::Damage, rocks, state::AppliedInfo, types::LogId};
 
 /// State shared by the handles and the sync threads.
 pub(super) struct Inner {
@@ -31,18 +31,11 @@ pub(super) struct Inner {
     /// Bytes appended since the last [`super::LogStore::reset_bytes`].
     pub(super) appended_bytes: AtomicU64,
     pub(super) sync_timers: [SyncTimer; SYNC_THREADS],
-    /// The marker's last entry when the log was opened.
-    pub(super) synced_at_open: Option<LogId>,
 }
 
 impl Inner {
     /// Returns the state of a log that is open for reading only.
-    pub(super) fn read_only(
-        data_dir: PathBuf,
-        db: Option<DB>,
-        memory: LogCache,
-        synced_at_open: Option<LogId>,
-    ) -> Self {
+    pub(super) fn read_only(data_dir: PathBuf, db: Option<DB>, memory: LogCache) -> Self {
         Self {
             data_dir,
             db: RwLock::new(db),
@@ -53,7 +46,6 @@ impl Inner {
             memory: Mutex::new(memory),
             appended_bytes: AtomicU64::default(),
             sync_timers: Default::default(),
-            synced_at_open,
         }
     }
 

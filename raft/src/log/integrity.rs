@@ -1,14 +1,17 @@
 //! Finds damage in an open log, and replaces its files. `node/repair.rs` decides when.
 
-use std::{io, sync::Arc};
+use std::{io, path::Path, sync::Arc};
 
 use rocksdb::properties;
 use tenure_platform::{blocking::spawn_blocking, limit, reached};
 use tokio::sync::watch;
 
-use super::{Inner, LogReader, LogStore, sync::Job};
+use super::{Inner, LogError, LogStore, StoredLog, sync::Job};
 use crate::{
-    damage::{Damage, is_damage, verify_checksums},
+    data_dir::{
+        damage::Damage,
+        fault::{Fault, is_damage},
+    },
     rocks,
     state::AppliedInfo,
 };
@@ -66,10 +69,11 @@ impl LogStore {
             };
 
             for index in on_disk.rev() {
-                match inner.read_encoded(index) {
-                    Err(error) if is_damage(&error) => return Ok(Some(index)),
-                    // The entry may have been purged or truncated meanwhile.
-                    _ => {}
+                // A purge or a truncation can overtake this loop.
+                if inner.read_encoded(index).is_err_and(|e| is_damage(&e))
+                    && !inner.memory().clamp(index..index + 1).is_empty()
+                {
+                    return Ok(Some(index));
                 }
             }
             Ok(None)
@@ -104,26 +108,35 @@ impl LogStore {
 }
 
 impl Inner {
-    /// Opens the log a second time, as the next start would, and verifies every block. Returns the
-    /// damage. A write-ahead file shows its damage by ending early.
+    /// Opens the log a second time, as the next start would, and verifies every block and entry.
+    /// Returns the damage.
     fn verify_files(&self) -> io::Result<Option<String>> {
-        let verified = self.with_db(|db| {
-            db.disable_file_deletions()?;
-            let verified = LogReader::open_read_only(&self.data_dir)
-                .and_then(|copy| Ok(copy.inner.with_db(verify_checksums)?));
-            db.enable_file_deletions()?;
+        self.with_db(|db| {
+            db.disable_file_deletions().map_err(io::Error::other)?;
+            let damage = find_damage(&self.data_dir);
+            db.enable_file_deletions().map_err(io::Error::other)?;
 
-            Ok::<_, rocksdb::Error>(verified)
-        })?;
-
-        match verified {
-            Ok(()) => Ok(None),
-            // The advice in these errors is for a node that cannot start.
-            Err(error) if error.is_loss() => Ok(Some(
-                "the Raft log's write-ahead file or marker is damaged".to_owned(),
-            )),
-            Err(error) if is_damage(&error) => Ok(Some(error.to_string())),
-            Err(error) => Err(io::Error::other(error)),
-        }
+            damage.map_err(io::Error::other)
+        })
     }
+}
+
+fn find_damage(data_dir: &Path) -> Result<Option<String>, LogError> {
+    let log = StoredLog::open(data_dir)?;
+
+    // A write-ahead file shows its damage by ending early.
+    if log.loss.is_some() || log.slots.is_some_and(|slots| slots.has_invalid) {
+        let damage = "the Raft log's write-ahead file, manifest or marker is damaged";
+        return Ok(Some(damage.to_owned()));
+    }
+
+    let fault = match log
+        .fault
+        .clone()
+        .map_or_else(|| log.verify(), |fault| Err(fault.into()))
+    {
+        Ok(()) => return Ok(None),
+        Err(error) => Fault::find(&error).ok_or(error)?,
+    };
+    Ok(Some(fault.to_string()))
 }

@@ -6,22 +6,25 @@
 //! - [`keys`]: the keys of the database.
 //! - [`memory`]: in-memory metadata and the cache of recent entries.
 //! - [`sync`]: the threads that fsync and notify waiters.
+//! - [`marker`]: the marker file.
 //! - [`open`]: opens the log and detects lost data.
 //! - [`rewrite`]: replaces a damaged database with a copy of its live entries.
 //! - [`integrity`]: finds damage in an open log.
-//! - [`salvage`]: reads what remains of a log that does not open.
+//! - [`stored`]: reads the files without changing them, and replaces those of a stopped node.
 //! - [`sizes`]: tracks entry sizes, for purging by size.
 //! - [`reader`]: reads for replication and apply.
 
+mod error;
 mod inner;
 mod integrity;
 mod keys;
+pub mod marker;
 mod memory;
 mod open;
 mod reader;
 mod rewrite;
-mod salvage;
 mod sizes;
+mod stored;
 mod sync;
 #[cfg(test)]
 mod tests;
@@ -41,19 +44,22 @@ use tenure_platform::{
 };
 use tokio::sync::oneshot;
 
+pub use self::{
+    error::{LogError, Loss},
+    reader::LogReader,
+};
 use self::{
     inner::{Inner, SyncTimer},
+    marker::FORKED_INDEX,
     sync::Job,
 };
-pub use self::{open::LogError, reader::LogReader};
 pub(crate) use self::{
-    open::{dir, is_marked_damaged, lock_out_writers},
-    salvage::{Salvage, WalDamage},
+    open::{lock_exclusively, lock_out_writers},
+    stored::{Kept, StoredLog, UnlistedTables},
 };
 use crate::{
     codec,
     database_stats::DatabaseStats,
-    marker::FORKED_INDEX,
     rocks,
     types::{Entry, LogId, TypeConfig, Vote},
 };

@@ -1,13 +1,15 @@
 //! Opens the log, loads its in-memory state and checks it against the marker (a separate file that
-//! records the last fsynced log ID and vote). A log that lost durable data must never open.
+//! records the last fsynced log ID and vote). Only [`crate::storage`] may open it for writing, because
+//! RocksDB then deletes whatever it takes for the remains of a crash.
 
 use std::{
     io,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, Mutex, OnceLock, RwLock, atomic::AtomicU64},
 };
 
 use fs_err::{File, OpenOptions, os::unix::fs::OpenOptionsExt};
+use openraft::LogIdOptionExt;
 use rocksdb::{DB, Options};
 use rustix::{
     fs::{FlockOperation, fcntl_lock},
@@ -15,109 +17,44 @@ use rustix::{
 };
 use tenure_platform::blocking::job_queue;
 use tenure_proto::internal;
-use thiserror::Error;
 
-use super::{Inner, LogReader, LogStore, SyncHandle, keys, memory::LogCache, rewrite, sync};
+use super::{
+    Inner, LogError, LogStore, Loss, SyncHandle, keys,
+    marker::{Mark, Marker, Slots},
+    memory::LogCache,
+    rewrite, sync,
+};
 use crate::{
     codec::{self, CodecError},
-    damage::{self, Damage},
-    database_dir, files,
+    data_dir::{
+        damage::{self, Damage},
+        database_dir,
+        fault::Fault,
+        files,
+        layout::{LOG_DIR, MARKER_FILE},
+    },
     limits::FORMAT,
-    marker::{FORKED_INDEX, Mark, Marker},
     rocks,
+    storage::CheckedLog,
     types::{Entry, LogId, Vote},
 };
 
-pub(super) const LOG_DIR: &str = "log";
-pub(super) const MARKER_FILE: &str = "marker";
 /// The file that RocksDB locks while a database is open for writing.
 pub(super) const LOCK_FILE: &str = "LOCK";
 
-const ONLY_NODE_ADVICE: &str = "If this is the only node, run `tenure operator raft recover` instead: \
-                                see docs/operations/damaged-nodes.md#repair-a-single-node";
-
-/// An error from opening the log.
-#[derive(Debug, Error)]
-pub enum LogError {
-    /// Fsynced entries are missing. This node may have acknowledged them, so it must not vote. It
-    /// has to be wiped and rejoin as a new node.
-    #[error(
-        "the Raft log is shorter than it was: it was durable up to index {marker}, and now ends at \
-         {}. The disk lost data, or this is an older copy of the data directory. Move the \
-         directory aside and join the cluster as a new node. {ONLY_NODE_ADVICE}",
-        found.map_or_else(|| "nothing".to_owned(), |found| found.to_string())
-    )]
-    Shorter {
-        /// Last index that was durable.
-        marker: u64,
-        /// Last index found.
-        found: Option<u64>,
-    },
-    /// The fsynced vote is missing. Voting again could elect two leaders in one term.
-    #[error(
-        "this node's Raft vote was lost; move the data directory aside and join the cluster as a \
-         new node. {ONLY_NODE_ADVICE}"
-    )]
-    VoteLost,
-    /// A leader has contradicted a committed entry. The node must not serve its history.
-    #[error(
-        "this node stopped because its leader's log contradicts an entry that it has committed. Keep \
-         this data directory, which may have the only copy of acknowledged writes, and join the \
-         cluster as a new node. See docs/operations/damaged-nodes.md#the-leader-contradicts-a-node"
-    )]
-    Forked,
-    /// The entry at the marker's index differs from the one that was fsynced.
-    #[error(
-        "the log entry at index {index} has term {found}, but the marker records term {marker}. Move \
-         the data directory aside and join the cluster as a new node. {ONLY_NODE_ADVICE}"
-    )]
-    Mismatch {
-        /// Index of the entry.
-        index: u64,
-        /// Term in the marker.
-        marker: u64,
-        /// Term in the log.
-        found: u64,
-    },
-    /// The log exists, but there is no marker to check it against.
-    #[error(
-        "the log marker is missing; move the data directory aside and join the cluster as a new \
-         node. {ONLY_NODE_ADVICE}"
-    )]
-    MarkerMissing,
-    /// Data is undecodable or was written by a newer version.
-    #[error(transparent)]
-    Codec(#[from] CodecError),
-    /// A file operation failed.
-    #[error("log: {0}")]
-    Io(#[from] io::Error),
-    /// A RocksDB error.
-    #[error("log: {0}")]
-    Rocks(#[from] rocksdb::Error),
-}
-
-impl LogError {
-    /// Returns whether the log lacks something that was durable, or cannot prove otherwise.
-    pub(crate) fn is_loss(&self) -> bool {
-        match self {
-            Self::Shorter { .. } | Self::VoteLost | Self::Mismatch { .. } | Self::MarkerMissing => {
-                true
-            }
-            // The marker is corrupt.
-            Self::Io(error) => error.kind() == io::ErrorKind::InvalidData,
-            Self::Forked | Self::Codec(_) | Self::Rocks(_) => false,
-        }
-    }
-}
-
 impl LogStore {
-    /// Opens the log in a data directory, or creates an empty one. Fails if durable data was lost,
-    /// but only after RocksDB has discarded the rest of a damaged write-ahead file.
-    pub fn open(data_dir: &Path) -> Result<Self, LogError> {
-        Self::open_with(data_dir, &rocks::log_options()?)
+    /// Opens the log in a data directory, or creates an empty one.
+    pub(crate) fn open(checked: CheckedLog) -> Result<Self, LogError> {
+        Self::open_with(&checked, &rocks::log_options()?)
     }
 
-    pub(super) fn open_with(data_dir: &Path, options: &Options) -> Result<Self, LogError> {
+    #[cfg(test)]
+    pub(crate) fn open_unchecked(data_dir: &Path) -> Result<Self, LogError> {
+        Self::open(CheckedLog::assume(data_dir))
+    }
+
+    pub(super) fn open_with(checked: &CheckedLog, options: &Options) -> Result<Self, LogError> {
+        let data_dir = checked.data_dir();
         files::create_dir_if_missing(data_dir)?;
         let marker_path = data_dir.join(MARKER_FILE);
         let log_path = data_dir.join(LOG_DIR);
@@ -125,8 +62,6 @@ impl LogStore {
         // Create the marker first, so that a crash cannot leave a log without one.
         let marker = if fs_err::exists(&marker_path)? {
             Marker::open(&marker_path)?
-        } else if database_dir::has_database_files(&log_path)? {
-            return Err(LogError::MarkerMissing);
         } else {
             Marker::create(&marker_path)?
         };
@@ -141,9 +76,11 @@ impl LogStore {
         let db = DB::open(&options, &log_path)?;
         files::sync_dir(&log_path)?;
 
-        check_or_write_format(&db, &marker)?;
-        let mut memory = load(&db)?;
-        check_against_marker(Some(&db), &memory, marker.mark())?;
+        let mut memory = load_checked(Some(&db), marker.mark())?;
+        if db.get(keys::FORMAT)?.is_none() {
+            db.put(keys::FORMAT, FORMAT.to_be_bytes())?;
+            db.flush_wal(true)?;
+        }
 
         let size_properties = [
             "rocksdb.estimate-live-data-size",
@@ -168,7 +105,6 @@ impl LogStore {
             memory: Mutex::new(memory),
             appended_bytes: AtomicU64::new(bytes),
             sync_timers: Default::default(),
-            synced_at_open: marker.mark().last,
         });
 
         let (jobs, queue) = job_queue();
@@ -184,36 +120,16 @@ impl LogStore {
     }
 }
 
-impl LogReader {
-    /// Opens a log without writing anything. A missing one is empty. Fails if durable data was lost.
-    pub(crate) fn open_read_only(data_dir: &Path) -> Result<Self, LogError> {
-        let marker_path = data_dir.join(MARKER_FILE);
-        let db_path = rewrite::database_path(&data_dir.join(LOG_DIR))?;
+/// Reads the marker of the database at `db_path`. A log that was never created has an empty one.
+pub(super) fn read_marker(data_dir: &Path, db_path: &Path) -> Result<Slots, LogError> {
+    let path = data_dir.join(MARKER_FILE);
 
-        let mark = if fs_err::exists(&marker_path)? {
-            Marker::read(&marker_path)?
-        } else if database_dir::has_database_files(&db_path)? {
-            return Err(LogError::MarkerMissing);
-        } else {
-            Mark::default()
-        };
-        reject_forked(mark)?;
-
-        let mut db = None;
-        let mut memory = LogCache::default();
-        if fs_err::exists(db_path.join("CURRENT"))? {
-            database_dir::reject_false_wal(&db_path)?;
-
-            let opened = db.insert(rocks::open_read_only(&db_path)?);
-            if let Some(format) = opened.get(keys::FORMAT)? {
-                check_format(&format)?;
-            }
-            memory = load(opened)?;
-        }
-        check_against_marker(db.as_ref(), &memory, mark)?;
-
-        let inner = Inner::read_only(data_dir.to_owned(), db, memory, mark.last);
-        Ok(Self::new(Arc::new(inner)))
+    if fs_err::exists(&path)? {
+        Marker::read_slots(&path)
+    } else if database_dir::has_database_files(db_path)? {
+        Err(Loss::Marker(path, "missing").into())
+    } else {
+        Ok(Slots::default())
     }
 }
 
@@ -231,32 +147,15 @@ fn watch_for_damage(log_path: &Path, options: &mut Options) -> Result<Arc<Damage
     Ok(damage)
 }
 
-/// Returns the directory of a data directory's log.
-pub(crate) fn dir(data_dir: &Path) -> PathBuf {
-    data_dir.join(LOG_DIR)
-}
-
-/// Returns whether damage was found in a data directory's log.
-pub(crate) fn is_marked_damaged(data_dir: &Path) -> bool {
-    dir(data_dir).join(damage::FILE).exists()
-}
-
 /// Takes the lock of a closed log, as RocksDB does, until the returned file is closed.
-pub(super) fn lock_exclusively(log_dir: &Path) -> io::Result<File> {
+pub(crate) fn lock_exclusively(log_dir: &Path) -> io::Result<File> {
     let file = OpenOptions::new()
         .write(true)
         .create(true)
         .mode(0o600)
         .open(log_dir.join(LOCK_FILE))?;
 
-    match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(Errno::AGAIN | Errno::ACCESS) => Err(io::Error::new(
-            io::ErrorKind::WouldBlock,
-            format!("another process is using {}", log_dir.display()),
-        )),
-        Err(error) => Err(files::failed("lock", file.path(), error.into())),
-    }
+    lock(file, FlockOperation::NonBlockingLockExclusive)
 }
 
 /// Keeps other processes from opening the log until the returned file is closed. Fails with
@@ -267,23 +166,18 @@ pub(crate) fn lock_out_writers(data_dir: &Path) -> io::Result<Option<File>> {
         opened => opened?,
     };
 
-    match fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
-        Ok(()) => Ok(Some(file)),
-        Err(Errno::AGAIN | Errno::ACCESS) => Err(io::ErrorKind::WouldBlock.into()),
-        Err(error) => Err(files::failed("lock", file.path(), error.into())),
-    }
+    lock(file, FlockOperation::NonBlockingLockShared).map(Some)
 }
 
-/// Rejects a newer format. Writes the current format to a new database, unless the marker records
-/// entries or a vote, which means that the old database was lost.
-fn check_or_write_format(db: &DB, marker: &Marker) -> Result<(), LogError> {
-    if let Some(format) = db.get(keys::FORMAT)? {
-        return check_format(&format);
+fn lock(file: File, operation: FlockOperation) -> io::Result<File> {
+    match fcntl_lock(&file, operation) {
+        Ok(()) => Ok(file),
+        Err(Errno::AGAIN | Errno::ACCESS) => Err(io::Error::new(
+            io::ErrorKind::WouldBlock,
+            format!("another process holds the lock {}", file.path().display()),
+        )),
+        Err(error) => Err(files::failed("lock", file.path(), error.into())),
     }
-
-    check_against_marker(None, &LogCache::default(), marker.mark())?;
-    db.put(keys::FORMAT, FORMAT.to_be_bytes())?;
-    Ok(db.flush_wal(true)?)
 }
 
 pub(super) fn check_format(bytes: &[u8]) -> Result<(), LogError> {
@@ -311,8 +205,20 @@ pub(super) fn read_vote(db: &DB) -> Result<Option<Vote>, LogError> {
     Ok(Some(codec::vote_from_proto(&vote)))
 }
 
-/// Loads the in-memory state from the database.
+/// Loads the in-memory state from the database, and checks it against the marker. An empty log needs
+/// no database.
+pub(super) fn load_checked(db: Option<&DB>, mark: Mark) -> Result<LogCache, LogError> {
+    let memory = db.map(load).transpose()?.unwrap_or_default();
+
+    check_against_marker(db, &memory, mark)?;
+    Ok(memory)
+}
+
 fn load(db: &DB) -> Result<LogCache, LogError> {
+    if let Some(format) = db.get(keys::FORMAT)? {
+        check_format(&format)?;
+    }
+
     let vote = read_vote(db)?;
     let purged = read_log_id(db, keys::PURGED)?;
 
@@ -343,50 +249,39 @@ fn current_entry(entries: &rocksdb::DBRawIterator<'_>) -> Result<Option<Entry>, 
     }
 }
 
-fn reject_forked(mark: Mark) -> Result<(), LogError> {
-    match mark.last {
-        Some(last) if last.index() == FORKED_INDEX => Err(LogError::Forked),
-        _ => Ok(()),
-    }
-}
-
-/// Rejects a log that is behind its marker. An empty log needs no database.
+/// Rejects a log that is behind its marker.
 fn check_against_marker(db: Option<&DB>, memory: &LogCache, mark: Mark) -> Result<(), LogError> {
-    reject_forked(mark)?;
+    let term = |id: LogId| id.committed_leader_id().term;
 
-    if let Some(marker_value) = mark.last {
-        let found = memory.last.map(|last| last.index());
-        if found.is_none_or(|found| found < marker_value.index()) {
-            return Err(LogError::Shorter {
-                marker: marker_value.index(),
+    if let Some(synced) = mark
+        .last
+        .filter(|_| memory.purged.index() < mark.last.index())
+    {
+        let index = synced.index();
+        let Some(db) = db.filter(|_| memory.last.index() >= Some(index)) else {
+            let found = memory.last.index();
+            return Err(Loss::Shorter {
+                marker: index,
                 found,
-            });
-        }
-
-        let purged = memory.purged.map(|purged| purged.index());
-        if let Some(db) = db
-            && purged.is_none_or(|purged| purged < marker_value.index())
-        {
-            let bytes = db
-                .get(keys::entry(marker_value.index()))?
-                .ok_or(LogError::Shorter {
-                    marker: marker_value.index(),
-                    found: purged,
-                })?;
-            let entry = codec::decode_entry(bytes.into())?;
-            if entry.log_id != marker_value {
-                return Err(LogError::Mismatch {
-                    index: marker_value.index(),
-                    marker: marker_value.committed_leader_id().term,
-                    found: entry.log_id.committed_leader_id().term,
-                });
             }
+            .into());
+        };
+
+        let stored = db.get(keys::entry(index))?;
+        let stored = stored.ok_or_else(|| io::Error::from(Fault::Gap(index)))?;
+        let found = codec::decode_entry(stored.into())?.log_id;
+        if found != synced {
+            return Err(LogError::Lost(Loss::Mismatch {
+                index,
+                marker: term(synced),
+                found: term(found),
+            }));
         }
     }
 
-    match (mark.vote, memory.vote) {
-        (None, _) => Ok(()),
-        (Some(marker_value), Some(found)) if found >= marker_value => Ok(()),
-        (Some(_), _) => Err(LogError::VoteLost),
+    if memory.vote >= mark.vote {
+        Ok(())
+    } else {
+        Err(Loss::Vote.into())
     }
 }

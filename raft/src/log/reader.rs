@@ -1,5 +1,5 @@
 //! Log reads, served from the cache or else from RocksDB on a blocking thread. A missing entry is
-//! always an error.
+//! damage.
 
 use std::{
     fmt::Debug,
@@ -23,7 +23,7 @@ use tenure_platform::{blocking::spawn_blocking, limit};
 use super::{Inner, keys};
 use crate::{
     codec,
-    damage::is_damage,
+    data_dir::fault::{Fault, is_damage},
     limits::APPEND_BYTES_MAX,
     types::{Entry, LogId, TypeConfig, Vote},
 };
@@ -44,8 +44,6 @@ pub(crate) struct LogBounds {
     pub purged: Option<LogId>,
     /// The last entry, or the purge point of an empty log.
     pub last: Option<LogId>,
-    /// The last entry that an earlier process can have acknowledged.
-    pub synced_at_open: Option<LogId>,
     pub vote: Option<Vote>,
 }
 
@@ -59,19 +57,14 @@ impl LogReader {
         LogBounds {
             purged: memory.purged,
             last: memory.last,
-            synced_at_open: self.inner.synced_at_open,
             vote: memory.vote,
         }
     }
 
-    /// Returns whether the database has an entry at `index`. Blocks.
-    pub(crate) fn is_stored(&self, index: u64) -> io::Result<bool> {
-        self.inner
-            .with_db(|db| {
-                db.get_pinned(keys::entry(index))
-                    .map(|found| found.is_some())
-            })
-            .inspect_err(|error| self.inner.record_if_damage(error))
+    /// Returns the entry at `index`, which must be within the log's bounds.
+    pub(crate) async fn entry(&self, index: u64) -> io::Result<Entry> {
+        let entry = self.read(index..index + 1, usize::MAX).await?.pop();
+        entry.ok_or_else(|| Fault::Gap(index).into())
     }
 
     /// Returns the stored entries from the start of `range`, up to `bytes_max` but at least one.
@@ -257,10 +250,10 @@ fn read_disk(
     for expected in range {
         let Some((key, value)) = on_disk.item() else {
             on_disk.status().map_err(io::Error::other)?;
-            return Err(missing_entry_error(expected));
+            return Err(Fault::Gap(expected).into());
         };
         if keys::parse_index(key) != Some(expected) {
-            return Err(missing_entry_error(expected));
+            return Err(Fault::Gap(expected).into());
         }
 
         bytes += value.len();
@@ -307,7 +300,7 @@ impl Inner {
     /// Looks up an entry in the database. Blocks.
     pub(super) fn read_encoded(&self, index: u64) -> io::Result<Vec<u8>> {
         self.with_db(|db| db.get(keys::entry(index)))?
-            .ok_or_else(|| missing_entry_error(index))
+            .ok_or_else(|| Fault::Gap(index).into())
     }
 
     pub(super) fn read_entry(&self, index: u64) -> io::Result<Entry> {
@@ -319,11 +312,4 @@ impl Inner {
             damage.record(error);
         }
     }
-}
-
-fn missing_entry_error(index: u64) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        format!("entry {index} is missing from the log"),
-    )
 }

@@ -17,7 +17,8 @@ use rocksdb::{DB, WriteBatch};
 
 use super::{Inner, keys, open};
 use crate::{
-    codec, damage, database_dir, files,
+    codec,
+    data_dir::{damage, database_dir, files, layout::LOG_DIR},
     limits::FORMAT,
     rocks, snapshot,
     types::{LogId, Vote},
@@ -27,6 +28,8 @@ use crate::{
 const COPY_DIR: &str = "rewritten";
 /// The name of that directory while it is written.
 const STAGED_DIR: &str = "rewritten.new";
+/// Starts the name of a subdirectory that a survey reads.
+pub(super) const REINDEXED_PREFIX: &str = "reindexed-";
 const CURRENT_FILE: &str = "CURRENT";
 
 /// What a copy holds.
@@ -137,6 +140,13 @@ pub(super) fn switch(log_dir: &Path) -> io::Result<()> {
 
 /// Completes a switch that a crash has interrupted, and removes any other copy.
 pub(super) fn clean_up(log_dir: &Path) -> io::Result<()> {
+    for name in files::names_in(log_dir)? {
+        let number = name.strip_prefix(REINDEXED_PREFIX);
+        if number.and_then(database_dir::parse_number).is_some() {
+            fs_err::remove_dir_all(log_dir.join(name))?;
+        }
+    }
+
     let copies = [COPY_DIR, STAGED_DIR].map(|name| log_dir.join(name));
     if !copies.iter().any(|copy| copy.is_dir()) {
         return Ok(());
@@ -164,7 +174,7 @@ pub(super) fn copy_live_entries(inner: &Inner) -> io::Result<()> {
         }
     };
 
-    write_copy(&inner.data_dir.join(open::LOG_DIR), contents, |index| {
+    write_copy(&inner.data_dir.join(LOG_DIR), contents, |index| {
         let cached = inner.memory().cached_entry(index);
         match cached {
             Some(entry) => Ok(codec::encode_entry(&entry)),
@@ -175,7 +185,7 @@ pub(super) fn copy_live_entries(inner: &Inner) -> io::Result<()> {
 
 /// Closes an open log's database, and opens the copy in its place.
 pub(super) fn switch_to_copy(inner: &Inner) -> io::Result<()> {
-    let log_dir = inner.data_dir.join(open::LOG_DIR);
+    let log_dir = inner.data_dir.join(LOG_DIR);
     let mut db = inner.db.write().unwrap_or_else(PoisonError::into_inner);
     *db = None;
 

@@ -29,11 +29,12 @@ use tenure_platform::{
 };
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 
-use super::{Inner, inner::SyncTimer, keys, open::MARKER_FILE, rewrite};
+use super::{Inner, inner::SyncTimer, keys, rewrite};
 use crate::{
     codec,
+    data_dir::layout::MARKER_FILE,
     limits::LOG_SYNC_JOBS_MAX,
-    marker::{Mark, Marker},
+    log::marker::{Mark, Marker},
     rocks,
     types::{LogId, TypeConfig, Vote},
 };

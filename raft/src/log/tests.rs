@@ -19,16 +19,15 @@ use openraft::{
 };
 use tempfile::TempDir;
 
-use super::{
-    open::{LOG_DIR, MARKER_FILE},
-    *,
-};
+use super::*;
 use crate::{
     codec::CodecError,
-    files,
-    limits::FORMAT,
-    limits::{APPEND_BYTES_MAX, LOG_CACHE_BYTES_MAX},
-    marker::{Mark, Marker},
+    data_dir::{
+        files,
+        layout::{LOG_DIR, MARKER_FILE},
+    },
+    limits::{APPEND_BYTES_MAX, FORMAT, LOG_CACHE_BYTES_MAX},
+    log::marker::{Mark, Marker},
     types::Command,
 };
 
@@ -44,7 +43,7 @@ fn entry(term: u64, index: u64, bytes: usize) -> Entry {
 }
 
 fn open(dir: &Path) -> LogStore {
-    LogStore::open(dir).unwrap()
+    LogStore::open_unchecked(dir).unwrap()
 }
 
 async fn append(log: &mut LogStore, term: u64, indexes: std::ops::Range<u64>) {
@@ -206,20 +205,20 @@ async fn log_that_lost_entries_is_rejected() {
     log.close();
     copy_dir(&older, &log_dir);
     assert!(matches!(
-        LogStore::open(dir.path()),
-        Err(LogError::Shorter {
+        LogStore::open_unchecked(dir.path()),
+        Err(LogError::Lost(Loss::Shorter {
             marker: 9,
             found: Some(4)
-        })
+        }))
     ));
     // The whole log is missing.
     fs::remove_dir_all(&log_dir).unwrap();
     assert!(matches!(
-        LogStore::open(dir.path()),
-        Err(LogError::Shorter {
+        LogStore::open_unchecked(dir.path()),
+        Err(LogError::Lost(Loss::Shorter {
             marker: 9,
             found: None
-        })
+        }))
     ));
 }
 
@@ -236,8 +235,8 @@ async fn log_that_lost_its_vote_is_rejected() {
     log.close();
     copy_dir(&older, &log_dir);
     assert!(matches!(
-        LogStore::open(dir.path()),
-        Err(LogError::VoteLost)
+        LogStore::open_unchecked(dir.path()),
+        Err(LogError::Lost(Loss::Vote))
     ));
 }
 
@@ -270,13 +269,13 @@ async fn torn_tail_is_truncated_and_synced_damage_is_rejected() {
     damaged[middle] ^= 1;
     fs::write(&wal, damaged).unwrap();
     assert!(matches!(
-        LogStore::open(dir.path()),
-        Err(LogError::Shorter { marker: 9, .. })
+        LogStore::open_unchecked(dir.path()),
+        Err(LogError::Lost(Loss::Shorter { marker: 9, .. }))
     ));
 }
 
 #[tokio::test]
-async fn missing_marker_and_newer_format_are_rejected() {
+async fn a_newer_format_is_rejected() {
     let dir = TempDir::new().unwrap();
     let mut log = open(dir.path());
     append(&mut log, 1, 0..2).await;
@@ -285,13 +284,12 @@ async fn missing_marker_and_newer_format_are_rejected() {
         .unwrap();
     log.close();
     assert!(matches!(
-        LogStore::open(dir.path()),
+        LogStore::open_unchecked(dir.path()),
         Err(LogError::Codec(CodecError::NewerFormat { .. }))
     ));
-    fs::remove_file(dir.path().join(MARKER_FILE)).unwrap();
     assert!(matches!(
-        LogStore::open(dir.path()),
-        Err(LogError::MarkerMissing)
+        StoredLog::open(dir.path()),
+        Err(LogError::Codec(CodecError::NewerFormat { .. }))
     ));
 }
 

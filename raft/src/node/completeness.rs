@@ -6,7 +6,9 @@ use tenure_platform::blocking::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::{Core, Node};
-use crate::{clock::SLEW_MAX_MS, completeness, limits::FENCE_CLUSTER_VERSION, reads::Consistency};
+use crate::{
+    clock::SLEW_MAX_MS, data_dir::completeness, limits::FENCE_CLUSTER_VERSION, reads::Consistency,
+};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// A node that is further behind than this records no progress.

@@ -13,8 +13,7 @@ use super::{
     state_scan::pause_after,
 };
 use crate::{
-    damage::is_damage,
-    database_dir,
+    data_dir::{database_dir, fault::is_damage},
     limits::{CHECK_DISK_FREE_BYTES, CHECK_STEP_BYTES, CHECK_UNPACED_BYTES_MAX},
     snapshot::{SnapshotDir, SnapshotScan},
     state_check::Verdict,

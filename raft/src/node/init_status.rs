@@ -10,8 +10,8 @@ use tenure_proto::internal::{
 };
 use tonic::Status;
 
-use super::{INITIAL_MEMBERS_FILE, Node, join::with_join_timeout, start::FIRST_NODE_ID};
-use crate::peers::JoinPin;
+use super::{Node, join::with_join_timeout, start::FIRST_NODE_ID};
+use crate::{data_dir::layout::INITIAL_MEMBERS_FILE, peers::JoinPin};
 
 impl Node {
     /// Returns whether this node joined its cluster, instead of bootstrapping it.

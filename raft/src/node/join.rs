@@ -19,7 +19,8 @@ use zeroize::Zeroizing;
 
 use super::{INVALID_CHALLENGE_RESPONSE, Node, StartError, join_token::JoinToken};
 use crate::{
-    codec, files,
+    codec,
+    data_dir::{files, layout::INITIAL_MEMBERS_FILE},
     identity::NodeIdentity,
     limits::CLUSTER_VERSION,
     peer_server::async_trait,
@@ -92,8 +93,6 @@ impl JoinError {
     }
 }
 
-/// File with the encoded `Membership` at the time this node joined.
-pub(crate) const INITIAL_MEMBERS_FILE: &str = "first-members";
 /// Timeout of one call to a member.
 pub(super) const JOIN_CALL_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -69,7 +69,6 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::join::INITIAL_MEMBERS_FILE;
 pub use self::{
     active::ActivateError,
     cluster_version::{RaiseError, RaisedVersion},
@@ -88,16 +87,16 @@ pub use self::{
     watchdog::Watchdog,
     writer::{Sequenced, Writer},
 };
-pub use crate::files::DiskSpace;
+pub use crate::data_dir::files::DiskSpace;
 use crate::{
     batch::{Sequencer, SharedProposedCounts},
     clock::{ClusterClock, WallClock},
+    data_dir::repair_record::RepairRecord,
     identity::{IdentityError, NodeIdentity, NodeKey},
     log::LogStore,
     options::Timing,
     peers::{PeerChannel, PeerError, Peers},
     reads::{Consistency, ReadError, Reads, to_read_error},
-    repair_record::RepairRecord,
     state::{AppliedInfo, ApplyObserver, State, StateError, StateMachine},
     storage::OpenError,
     tls::PeerTlsOptions,
@@ -143,18 +142,6 @@ pub enum StartError {
     /// The log or the state cannot be opened, or has lost data.
     #[error(transparent)]
     Storage(#[from] OpenError),
-    /// A file that the node needs to start is damaged.
-    #[error(
-        "the data in {} is damaged: {error}. Move that directory aside and join the cluster as a new \
-         node. If this is the only node, see docs/operations/damaged-nodes.md",
-        dir.display()
-    )]
-    Damaged {
-        /// The data directory.
-        dir: PathBuf,
-        /// The error that reports the damage.
-        error: OpenError,
-    },
     /// The node has no state of its own, and its directory holds this file of another server.
     #[error(
         "the data directory holds the storage of Vault or OpenBao ({}), which Tenure cannot read. \

@@ -8,7 +8,7 @@ use tenure_platform::blocking::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::{Core, Node, background::TICK};
-use crate::{damage, snapshot::SnapshotDir, state::StateError};
+use crate::{data_dir::damage, snapshot::SnapshotDir, state::StateError};
 
 /// The delay before a failed repair of the log is tried again. It doubles each time.
 const REPAIR_RETRY_DELAY: Duration = Duration::from_secs(1);

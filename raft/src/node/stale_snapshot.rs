@@ -13,7 +13,7 @@ use super::{
     Node,
     repair::{run_blocking, verify},
 };
-use crate::damage::is_damage;
+use crate::data_dir::fault::is_damage;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A node is quiet if its log grows by less than this between two checks.

@@ -22,22 +22,19 @@ use super::{
 };
 use crate::{
     clock::ClusterClock,
-    completeness,
-    damage::is_damage,
-    fence, files,
+    data_dir::{completeness, files, permissions, vault_data},
+    fence,
     identity::{NodeIdentity, NodeKey},
     log::LogStore,
     network::NetworkFactory,
     options::raft_config,
     peer_server::{PeerHandler, serve},
     peers::Peers,
-    permissions,
     reads::Reads,
     removal,
     state::{ApplyObserver, State, StateMachine},
-    storage::{self, OpenError, Storage},
+    storage::{self, Storage},
     types::NodeId,
-    vault_data,
 };
 
 /// ID of the node that bootstraps a cluster. Later IDs are allocated through the log.
@@ -304,8 +301,7 @@ impl Node {
         let observer = Arc::clone(&self.shared.observer);
 
         check_owners(&self.shared.config)?;
-        let opened = storage::open(data_dir, cluster_id, observer).await;
-        let storage = opened.map_err(|error| open_error(data_dir, error))?;
+        let storage = storage::open(data_dir, cluster_id, observer).await?;
         check_owners(&self.shared.config)?;
 
         Ok(storage)
@@ -412,24 +408,9 @@ async fn check_only_member(
     }
 }
 
-fn open_error(data_dir: &Path, error: OpenError) -> StartError {
-    if !is_damage(&error) {
-        return error.into();
-    }
-
-    StartError::Damaged {
-        dir: data_dir.to_owned(),
-        error,
-    }
-}
-
 /// Returns the error for a failure of Raft to read its log.
 fn raft_error(data_dir: &Path, error: &impl Display) -> StartError {
-    if is_damage(error) {
-        return open_error(data_dir, io::Error::other(error.to_string()).into());
-    }
-
-    StartError::Raft(error.to_string())
+    StartError::Raft(format!("failed to load {}: {error}", data_dir.display()))
 }
 
 /// Checks that RocksDB can take snapshots on the volume. A node that has data starts anyway, so that

@@ -17,11 +17,11 @@ use super::{
     voter_sets::VoterSets,
 };
 use crate::batch::{self, ProposedCounts};
-use crate::files;
+use crate::data_dir::files;
 use crate::limits::CLUSTER_VERSION;
 use crate::{
+    data_dir::files::DiskSpace,
     database_stats::DatabaseStats,
-    files::DiskSpace,
     types::{Member, NodeId, Revision},
 };
 

@@ -1,44 +1,89 @@
 //! Finds what a stopped node's state will be once it has applied its log. It writes nothing.
 
-use std::{io, pin::pin};
+use std::path::Path;
 
-use futures_util::StreamExt;
-use openraft::{EntryPayload, RaftLogReader};
+use bytes::Bytes;
+use openraft::{EntryPayload, LogIdOptionExt};
 use prost::Message;
 use tenure_proto::internal::{self as wire, operation::Operation};
 
 use crate::{
-    codec, fence,
+    codec, fence, rocks,
+    state::{AppliedInfo, AppliedRecord, StateError, generation},
     state_check::records::RESULT_KEY,
-    storage::Inspection,
-    types::{Entry, LogId, NodeId, StoredMembership},
+    storage::Accepted,
+    types::{Entry, NodeId, StoredMembership},
+    view::decode_record,
 };
 
-/// Advances `found` over the unapplied entries.
-pub(super) async fn replay(found: &mut Inspection, last: LogId) -> io::Result<()> {
-    // An empty state has index 0 too, and needs the membership at that index.
-    let first = if found.membership.log_id().is_some() {
-        found.applied.index + 1
-    } else {
-        0
-    };
-    let mut log = found.log.clone();
-    let mut entries = pin!(log.entries_stream(first..=last.index()).await);
+/// The parts of a state that a recovery needs.
+#[derive(Default)]
+pub(super) struct Inspection {
+    pub applied: AppliedInfo,
+    pub membership: StoredMembership,
+    pub cluster_version: u32,
+    /// The ID of the last recovery, or 0.
+    pub last_recovery: u64,
+    /// The encoded result of the last state check, or nothing.
+    last_check: Bytes,
+}
 
-    while let Some(entry) = entries.next().await {
-        let Entry { log_id, payload } = entry?;
-        match payload {
-            EntryPayload::Blank => {}
-            EntryPayload::Membership(membership) => {
-                found.membership = StoredMembership::new(Some(log_id), membership);
-            }
-            EntryPayload::Normal(command) => {
-                replay_command(found, codec::decode("command", command.0)?)
+impl Inspection {
+    /// Returns the state after the last entry that the plan keeps. Blocks.
+    pub fn read(storage: &Accepted, cluster_id: &[u8; 16]) -> Result<Self, StateError> {
+        let (dir, applied) = storage.base().unzip();
+        let mut found = match dir {
+            Some(dir) => Self::read_state(dir, cluster_id)?,
+            None => Self {
+                cluster_version: AppliedRecord::default().cluster_version,
+                ..Self::default()
+            },
+        };
+
+        for index in applied.next_index()..storage.last().next_index() {
+            let Entry { log_id, payload } = storage.log().read_entry(index)?;
+            match payload {
+                EntryPayload::Blank => {}
+                EntryPayload::Membership(membership) => {
+                    found.membership = StoredMembership::new(Some(log_id), membership);
+                }
+                EntryPayload::Normal(command) => {
+                    replay_command(&mut found, codec::decode("command", command.0)?);
+                }
             }
         }
+
+        Ok(found)
     }
 
-    Ok(())
+    fn read_state(dir: &Path, cluster_id: &[u8; 16]) -> Result<Self, StateError> {
+        let db = rocks::open_read_only(dir)?;
+        let (applied, membership) = generation::inspect(&db, cluster_id)?;
+
+        let mut rows = db.raw_iterator();
+        rows.seek_for_prev(fence::record::RANGE.1);
+        rows.status()?;
+
+        let last_check = db.get(RESULT_KEY)?;
+        let last_check = last_check
+            .map(|stored| decode_record(&stored))
+            .transpose()?;
+
+        Ok(Self {
+            applied: applied.info(),
+            membership,
+            cluster_version: applied.cluster_version,
+            last_recovery: rows.key().and_then(fence::record::id_in_key).unwrap_or(0),
+            last_check: last_check.map(|record| record.value).unwrap_or_default(),
+        })
+    }
+
+    /// Returns whether a state check has found that the node `id` diverged.
+    pub fn has_diverged(&self, id: NodeId) -> bool {
+        let check = wire::StateCheckResult::decode(self.last_check.clone()).unwrap_or_default();
+
+        (check.members.iter()).any(|member| member.node_id == id && member.diverged)
+    }
 }
 
 fn replay_command(found: &mut Inspection, command: wire::Command) {
@@ -64,15 +109,4 @@ fn replay_command(found: &mut Inspection, command: wire::Command) {
             found.last_check = put.value;
         }
     }
-}
-
-/// Returns whether the node `id` has found damage, or a state check has found that it diverged.
-pub(super) fn is_suspect(found: &Inspection, id: NodeId) -> bool {
-    let check = wire::StateCheckResult::decode(found.last_check.clone()).unwrap_or_default();
-
-    found.is_damaged
-        || check
-            .members
-            .iter()
-            .any(|member| member.node_id == id && member.diverged)
 }

@@ -14,12 +14,15 @@ use tenure_proto::internal::{
 };
 use thiserror::Error;
 
-use super::{INCOMING_DIR, SnapshotDir, read_meta, unused_path, wire_checksum};
+use super::{SnapshotDir, read_meta, unused_path, wire_checksum};
 use crate::{
     codec::{self, CodecError},
-    damage::verify_checksums,
-    database_dir::{self, is_snapshot_file},
-    files,
+    data_dir::{
+        damage::verify_checksums,
+        database_dir::{self, is_snapshot_file},
+        files,
+        layout::INCOMING_DIR,
+    },
     limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOT_FILES_MAX},
     rocks,
     state::error::StateError,

@@ -27,15 +27,18 @@ use std::{
 use fs_err as fs;
 use rocksdb::{DB, checkpoint::Checkpoint};
 
-pub(crate) use self::verify::{SnapshotScan, VerifiedSnapshots};
+pub(crate) use self::verify::SnapshotScan;
 pub use self::{
     export::{export, header},
     import::{ImportError, SnapshotImport},
 };
 use crate::{
-    damage::{is_damage, verify_checksums},
-    database_dir::{self, is_snapshot_file, is_table, parse_number},
-    files,
+    data_dir::{
+        damage::verify_checksums,
+        database_dir::{self, is_snapshot_file, is_table, parse_number},
+        fault::is_damage,
+        files,
+    },
     state::{
         error::StateError,
         generation::{Generation, inspect},
@@ -44,8 +47,6 @@ use crate::{
     types::{LogId, SnapshotMeta},
 };
 
-pub(crate) const SNAPSHOTS_DIR: &str = "snapshots";
-pub(crate) const INCOMING_DIR: &str = "incoming";
 /// Prefix of incomplete directories, which are removed at startup.
 const STAGED_PREFIX: &str = "new-";
 /// RocksDB adds this extension to a checkpoint's directory while it fills it.

@@ -16,6 +16,7 @@ use tenure_proto::internal::{self, SnapshotChunk, SnapshotHeader, snapshot_chunk
 use super::*;
 use crate::{
     codec::CodecError,
+    data_dir::layout::{INCOMING_DIR, SNAPSHOTS_DIR},
     state::{NoObserver, State, StateMachine},
     types::{Command, Entry, LogId, Vote},
 };

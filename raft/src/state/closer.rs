@@ -7,7 +7,7 @@ use std::{
 
 use tenure_platform::blocking::Thread;
 
-use crate::files;
+use crate::data_dir::files;
 
 /// Runs the threads that close replaced databases. Dropping the last clone waits for them: process
 /// exit destroys RocksDB's global objects, which aborts a thread that is still closing a database.

@@ -1,10 +1,10 @@
 //! Errors of the state and its views.
 
-use std::{io, path::PathBuf};
+use std::io;
 
 use thiserror::Error;
 
-use crate::{codec::CodecError, damage};
+use crate::{codec::CodecError, data_dir::fault::Fault};
 
 /// An error from reading a view.
 #[derive(Debug, Error)]
@@ -26,23 +26,12 @@ pub enum StateError {
     /// The state has another cluster's ID, or none.
     #[error("the state belongs to another cluster")]
     OtherCluster,
-    /// Generations (state databases) exist, but the file that names the current one does not.
-    #[error(
-        "state/CURRENT is missing or unreadable; move the data directory aside and join the \
-         cluster as a new node"
-    )]
-    CurrentLost,
-    /// The current generation's directory is missing.
-    #[error(
-        "state/{0} is missing; move the data directory aside and join the cluster as a new node"
-    )]
-    GenerationLost(String),
+    /// A fault that RocksDB does not report.
+    #[error("{0}")]
+    Damaged(#[from] Fault),
     /// A snapshot's content does not match its metadata.
     #[error("the snapshot's content does not match its metadata")]
     SnapshotMismatch,
-    /// The manifest in this directory lacks flushed files. The text starts like RocksDB's for damage.
-    #[error("Corruption: the manifest in {} ends early", .0.display())]
-    ShortManifest(PathBuf),
     /// A staged backup differs from the one that was verified.
     #[error("failed to restore the staged backup: {0}")]
     Staged(String),
@@ -55,13 +44,6 @@ pub enum StateError {
     /// A file operation failed.
     #[error("state: {0}")]
     Io(#[from] io::Error),
-}
-
-impl StateError {
-    /// Returns whether the state's files are damaged or missing.
-    pub(crate) fn is_damage(&self) -> bool {
-        matches!(self, Self::CurrentLost | Self::GenerationLost(_)) || damage::is_damage(self)
-    }
 }
 
 impl From<StateError> for io::Error {

@@ -22,9 +22,9 @@ use super::{
     rows_read::RowsRead,
 };
 use crate::{
-    codec, damage, database_dir,
+    codec,
+    data_dir::{damage, database_dir, files},
     database_stats::DatabaseStats,
-    files,
     limits::BASELINE_CLUSTER_VERSION,
     rocks,
     types::{LogId, Revision, StoredMembership},

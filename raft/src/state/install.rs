@@ -5,7 +5,8 @@ use std::{path::Path, sync::Arc};
 
 use super::{Generation, Inner, StateError, generation, open};
 use crate::{
-    database_dir, files, identity,
+    data_dir::{database_dir, files},
+    identity,
     snapshot::{self, SnapshotDir},
     types::SnapshotMeta,
     view::View,

@@ -14,7 +14,10 @@ use rocksdb::{DB, Options};
 
 use super::{Generation, StateError, read_applied};
 use crate::{
-    damage::{self, Damage, is_damage},
+    data_dir::{
+        damage::{self, Damage},
+        fault::{Fault, is_damage},
+    },
     rocks,
     types::LogId,
 };
@@ -142,7 +145,7 @@ pub(crate) fn open_copy(dir: &Path, flushed: Option<LogId>) -> Result<DB, StateE
     let db = rocks::open_read_only(dir)?;
 
     if read_applied(|key| db.get(key))?.log_id < flushed {
-        return Err(StateError::ShortManifest(dir.to_owned()));
+        return Err(Fault::ShortManifest(dir.to_owned()).into());
     }
     Ok(db)
 }

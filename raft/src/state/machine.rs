@@ -12,7 +12,7 @@ use tenure_platform::{blocking::spawn_blocking, limit, reached};
 
 use super::{Inner, State, StateError, apply, install};
 use crate::{
-    damage::is_damage,
+    data_dir::fault::is_damage,
     limits::{APPLY_BYTES_MAX, APPLY_ENTRIES_MAX},
     snapshot::{self, SnapshotDir},
     types::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig},

@@ -8,7 +8,6 @@
 //! - [`open`], [`install`]: track the current generation across crashes.
 //! - [`deleted_rows`], [`compactor`]: return the space of deleted rows.
 //! - [`integrity`]: finds damaged files.
-//! - [`stored`]: reads a stopped node's state without changing it.
 //! - [`frozen`]: loads a backup into a separate, read-only state.
 
 mod apply;
@@ -26,7 +25,6 @@ mod open;
 mod replica;
 mod restore;
 mod rows_read;
-mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -53,9 +51,8 @@ pub use self::{
 pub(crate) use self::{
     generation::{AppliedRecord, Generation, read_applied},
     integrity::open_copy,
-    open::set_aside,
+    open::{open_stored, set_aside},
     rows_read::RowsRead,
-    stored::{StoredState, StoredStates},
 };
 use crate::{
     snapshot::SnapshotDir,

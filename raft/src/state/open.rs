@@ -8,18 +8,25 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use rocksdb::Cache;
+use rocksdb::{Cache, DB};
 use tokio::sync::watch;
 
 use super::{
     ApplyObserver, CURRENT_FILE, Closer, Dirs, Generation, Inner, RowsRead, State, StateError,
-    generation,
+    generation, keys,
 };
-use crate::{damage, database_dir, files, rocks::STATE_CACHE_BYTES, snapshot, view::View};
+use crate::{
+    data_dir::{
+        damage, database_dir,
+        fault::Fault,
+        files,
+        layout::{DAMAGED_STATE_DIR, INCOMING_DIR, SNAPSHOTS_DIR, STATE_DIR},
+    },
+    rocks::{self, STATE_CACHE_BYTES},
+    snapshot,
+    view::View,
+};
 
-pub(super) const STATE_DIR: &str = "state";
-/// Holds the last state that was rebuilt, and the snapshots that were damaged with it.
-const DAMAGED_STATE_DIR: &str = "damaged-state";
 const GENERATION_PREFIX: &str = "gen-";
 const FIRST_GENERATION: u64 = 1;
 
@@ -34,8 +41,8 @@ impl State {
         let dirs = Dirs {
             data: data_dir.to_owned(),
             state: data_dir.join(STATE_DIR),
-            snapshots: data_dir.join(snapshot::SNAPSHOTS_DIR),
-            incoming: data_dir.join(snapshot::INCOMING_DIR),
+            snapshots: data_dir.join(SNAPSHOTS_DIR),
+            incoming: data_dir.join(INCOMING_DIR),
         };
         for dir in [&dirs.state, &dirs.snapshots, &dirs.incoming] {
             files::create_private_dir(dir)?;
@@ -88,6 +95,38 @@ impl State {
         state.inner.reset_observer(&view);
         Ok(state)
     }
+}
+
+/// Opens read-only the database that [`State::open`] would use. Returns `None` if nothing was flushed
+/// to it, in which case it lacks even its cluster's ID. Blocks.
+pub(crate) fn open_stored(data_dir: &Path) -> Result<Option<DB>, StateError> {
+    let state_dir = data_dir.join(STATE_DIR);
+    let Some(number) = stored_generation(&state_dir)? else {
+        return Ok(None);
+    };
+    let dir = state_dir.join(generation_name(number));
+    let names = if dir.is_dir() {
+        files::names_in(&dir)?
+    } else {
+        Vec::new()
+    };
+
+    // RocksDB would create a new database, and delete the tables.
+    if !names.iter().any(|name| name == CURRENT_FILE) {
+        if names.iter().any(|name| database_dir::is_table(name)) {
+            return Err(missing(&dir.join(CURRENT_FILE)));
+        }
+        return Ok(None);
+    }
+
+    database_dir::reject_false_wal(&dir)?;
+    let options = rocks::state_options(&Cache::new_lru_cache(STATE_CACHE_BYTES))?;
+    let db = rocks::open_for_reading(&dir, &options)?;
+    Ok(db.get(keys::APPLIED)?.map(|_| db))
+}
+
+fn missing(path: &Path) -> StateError {
+    Fault::MissingFile(format!("{} is missing", path.display())).into()
 }
 
 /// Moves a closed state and these snapshots out of use, so that the state next opens empty. They
@@ -161,24 +200,25 @@ pub(super) fn current_generation(state_dir: &Path) -> Result<u64, StateError> {
 }
 
 /// Returns the generation that `CURRENT` names, or `None` if the state has not been created.
-pub(super) fn stored_generation(state_dir: &Path) -> Result<Option<u64>, StateError> {
+fn stored_generation(state_dir: &Path) -> Result<Option<u64>, StateError> {
     let file = state_dir.join(CURRENT_FILE);
+    let unnamed = || Fault::MissingFile(format!("{} is missing or invalid", file.display()));
     if !fs_err::exists(&file)? {
         // `CURRENT` is written before the first generation is created. If generations exist without
         // it, it was lost.
         if has_generation(state_dir)? {
-            return Err(StateError::CurrentLost);
+            return Err(unnamed().into());
         }
         return Ok(None);
     }
 
-    let name = fs_err::read_to_string(file)?;
-    let number = generation_number(&name).ok_or(StateError::CurrentLost)?;
+    let name = String::from_utf8_lossy(&fs_err::read(&file)?).into_owned();
+    let number = generation_number(&name).ok_or_else(unnamed)?;
     // Only a new state can lack its directory: an install creates the new directory before it
     // writes that name to `CURRENT`.
     let is_new = number == FIRST_GENERATION && !has_generation(state_dir)?;
     if !is_new && !state_dir.join(&name).is_dir() {
-        return Err(StateError::GenerationLost(name));
+        return Err(missing(&state_dir.join(name)));
     }
 
     Ok(Some(number))

@@ -19,7 +19,7 @@ use crate::{
         BackupFrame, is_backed_up,
         staging::{self, StagedError},
     },
-    database_dir, files,
+    data_dir::{database_dir, files},
     limits::RESTORE_TABLE_BYTES,
     rocks, snapshot,
     view::{self, View, ViewError},

@@ -18,7 +18,7 @@ use tenure_proto::internal::{self, operation::Operation as Op};
 
 use super::*;
 use crate::{
-    files,
+    data_dir::files,
     types::{Command, Entry, LogId},
 };
 
@@ -533,9 +533,9 @@ async fn lost_or_foreign_state_is_rejected() {
     let open = |cluster| State::open(dir.path(), cluster, Arc::clone(&observer) as Arc<_>);
     assert!(matches!(open([8; 16]), Err(StateError::OtherCluster)));
     fs::write(dir.path().join("state/CURRENT"), "gen-2").unwrap();
-    assert!(matches!(open(CLUSTER), Err(StateError::GenerationLost(_))));
+    assert!(matches!(open(CLUSTER), Err(StateError::Damaged(_))));
     fs::remove_file(dir.path().join("state/CURRENT")).unwrap();
-    assert!(matches!(open(CLUSTER), Err(StateError::CurrentLost)));
+    assert!(matches!(open(CLUSTER), Err(StateError::Damaged(_))));
 }
 
 /// Replays the overlapping range deletions that earlier releases wrote once a minute.

@@ -2,6 +2,7 @@
 //! written separately.
 
 mod damage;
+mod manifest;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,7 +14,7 @@ use bytes::Bytes;
 use futures_util::stream;
 use openraft::{
     EntryPayload, LogIdOptionExt, RaftLogReader,
-    storage::{RaftLogStorageExt, StorageHelper},
+    storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine, StorageHelper},
 };
 use prost::Message;
 use tempfile::TempDir;
@@ -21,12 +22,15 @@ use tenure_proto::internal as wire;
 
 use super::*;
 use crate::{
-    completeness,
+    data_dir::{completeness, repair_record::RepairRecord},
     identity::NodeIdentity,
-    marker::{Mark, Marker},
+    log::{
+        LogStore, StoredLog, UnlistedTables,
+        marker::{Mark, Marker},
+    },
     recover::SurvivingNode,
-    state::NoObserver,
-    types::{Command, Entry, Member, Membership, Role},
+    state::{NoObserver, State, StateMachine},
+    types::{Command, Entry, LogId, Member, Membership, Role, Vote},
 };
 
 const CLUSTER: [u8; 16] = [7; 16];
@@ -109,7 +113,7 @@ impl Directory {
         };
         identity.save(dir.path()).unwrap();
 
-        let mut log = LogStore::open(dir.path()).unwrap();
+        let mut log = LogStore::open_unchecked(dir.path()).unwrap();
         log.save_vote(&Vote::new_committed(8, 1)).await.unwrap();
         for entry in log_entries {
             log.blocking_append([entry]).await.unwrap();
@@ -140,7 +144,7 @@ impl Directory {
     }
 
     async fn purge(&self, upto: LogId) -> LogStore {
-        let mut log = LogStore::open(self.path()).unwrap();
+        let mut log = LogStore::open_unchecked(self.path()).unwrap();
         log.purge(upto).await.unwrap();
         log
     }
@@ -198,11 +202,21 @@ impl Directory {
     }
 
     async fn assert_is_rejected(&self, expected: &str) {
-        let opened = self.open().await.err().unwrap().to_string();
-        assert!(opened.contains(expected), "{opened}");
+        self.assert_start_changes_nothing(expected).await;
+        assert!(SurvivingNode::open(self.path()).await.is_err());
+    }
 
-        let inspected = inspect(self.path(), CLUSTER).await.err().unwrap();
-        assert_eq!(inspected.to_string(), opened);
+    async fn assert_start_changes_nothing(&self, expected: &str) {
+        let before = contents(self.path());
+        let error = self.open().await.err().unwrap().to_string();
+
+        assert!(error.contains(expected), "{error}");
+        assert!(contents(self.path()) == before, "the start wrote");
+    }
+
+    fn last_repair(&self) -> Option<String> {
+        let record = RepairRecord::load(self.path()).unwrap();
+        record.last().map(|part| part.to_string())
     }
 }
 
@@ -292,8 +306,7 @@ async fn an_entry_lost_by_a_purge_is_skipped_only_if_the_state_has_it() {
 
     let dir = Directory::new(history("111111"), history("11")).await;
     dir.purge(log_id(1, 2)).await.delete_entry(3);
-    let mut reader = dir.open().await.unwrap().log.get_log_reader().await;
-    assert!(reader.try_get_log_entries(..).await.is_err());
+    dir.assert_is_rejected("entry 3 is missing").await;
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@
 use rocksdb::{DBPinnableSlice, DBRawIterator, ReadOptions};
 
 use super::{View, ViewError, uncached_read_options};
-use crate::damage::is_damage;
+use crate::data_dir::fault::is_damage;
 
 impl View {
     /// Returns the raw value of an applied row.

@@ -110,10 +110,15 @@ fn entries() -> Vec<Entry> {
     .collect()
 }
 
+async fn open_log(dir: &Path) -> LogStore {
+    let opened = tenure_raft::storage::open(dir, [7; 16], Arc::new(NoObserver)).await;
+    opened.expect("open").log
+}
+
 #[tokio::test]
 async fn log_and_marker_bytes_are_stable() {
     let dir = TempDir::new().expect("dir");
-    let mut log = LogStore::open(dir.path()).expect("open");
+    let mut log = open_log(dir.path()).await;
     log.save_vote(&Vote::new_committed(5, 2))
         .await
         .expect("vote");
@@ -127,7 +132,7 @@ async fn log_and_marker_bytes_are_stable() {
     assert_eq!(marker.len(), 8192);
     assert_eq!(hex(&marker[..64]), MARKER_COPIES[0]);
     assert_eq!(hex(&marker[4096..4160]), MARKER_COPIES[1]);
-    let mut log = LogStore::open(dir.path()).expect("open");
+    let mut log = open_log(dir.path()).await;
     log.purge(LogId::new(5.into(), 1)).await.expect("purge");
     log.close();
     assert_eq!(dump(&dir.path().join("log"))[2], PURGED);

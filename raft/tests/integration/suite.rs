@@ -9,7 +9,8 @@ use openraft::{
 use tempfile::TempDir;
 use tenure_raft::{
     log::LogStore,
-    state::{NoObserver, State, StateMachine},
+    state::{NoObserver, StateMachine},
+    storage::{self, Storage},
     types::TypeConfig,
 };
 
@@ -18,8 +19,8 @@ struct OnDisk;
 impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for OnDisk {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
         let dir = TempDir::new().expect("a temporary directory");
-        let log = LogStore::open(dir.path()).expect("an empty log");
-        let state = State::open(dir.path(), [7; 16], Arc::new(NoObserver)).expect("an empty state");
+        let opened = storage::open(dir.path(), [7; 16], Arc::new(NoObserver)).await;
+        let Storage { log, state, .. } = opened.expect("an empty directory");
         Ok((dir, log, StateMachine::new(state)))
     }
 }

@@ -11,7 +11,10 @@ use std::{
 use aws_lc_rs::digest::{SHA256, digest};
 use tenure_core::{random, types::text};
 use tenure_platform::blocking::spawn_blocking;
-use tenure_raft::{files, node::Node};
+use tenure_raft::{
+    data_dir::{files, layout::FOUNDER_KEY_FILE},
+    node::Node,
+};
 use tokio::time::sleep;
 use tonic::Code;
 
@@ -30,9 +33,6 @@ use crate::{
 
 /// This node has no cluster, and cannot found one.
 const BLOCKED: &str = "self_init_blocked";
-/// The file in the data directory whose digest a claim names. The node's TLS key cannot serve,
-/// because a configured key outlives the directory.
-const FOUNDER_KEY_FILE: &str = "founder.key";
 /// How long the other nodes wait for the founder before they report a problem.
 const FOUNDER_WAIT: Duration = Duration::from_secs(10);
 

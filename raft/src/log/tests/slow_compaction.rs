@@ -33,7 +33,8 @@ impl BlockedLog {
         let dir = TempDir::new().unwrap();
         let mut blocked = Self {
             _blocker: blocker,
-            log: LogStore::open_with(dir.path(), &options).unwrap(),
+            log: LogStore::open_with(&crate::storage::CheckedLog::assume(dir.path()), &options)
+                .unwrap(),
             _dir: dir,
         };
 

@@ -1,7 +1,7 @@
 //! A flipped bit is found by whatever reads it, is remembered, and does not stop apply.
 
 use super::*;
-use crate::database_dir::is_table;
+use crate::data_dir::database_dir::is_table;
 
 const ROWS: u8 = 9;
 const MIDDLE_KEY: &[u8] = &[2, 5];
@@ -173,7 +173,7 @@ async fn a_manifest_that_seems_to_end_early_is_damaged() {
     flip(dir.path(), is_manifest, |_| last_record + 5);
 
     let error = generation.verify_blocks().unwrap_err();
-    assert!(matches!(error, StateError::ShortManifest(_)), "{error}");
+    assert!(matches!(error, StateError::Damaged(_)), "{error}");
     assert!(state.is_damaged());
 }
 

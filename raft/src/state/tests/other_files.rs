@@ -1,7 +1,7 @@
 //! Files that Tenure did not create survive in its directories.
 
 use super::*;
-use crate::{database_dir, log::LogStore};
+use crate::{data_dir::database_dir, log::LogStore};
 
 fn create(path: &Path) {
     fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -34,7 +34,7 @@ async fn starts_and_installs_keep_other_files() {
         create(&dir.path().join(name));
     }
 
-    LogStore::open(dir.path()).unwrap().close();
+    LogStore::open_unchecked(dir.path()).unwrap().close();
     {
         let (_, mut machine, _) = open(dir.path());
         apply(&mut machine, vec![one_put(1)]).await.unwrap();
@@ -77,10 +77,10 @@ async fn a_copy_of_the_state_is_not_taken_for_a_snapshot() {
 fn a_file_that_rocksdb_would_delete_stops_the_start() {
     for name in ["log/1.log", "log/20261231.log"] {
         let dir = TempDir::new().unwrap();
-        LogStore::open(dir.path()).unwrap().close();
+        LogStore::open_unchecked(dir.path()).unwrap().close();
         create(&dir.path().join(name));
 
-        let error = LogStore::open(dir.path()).err().unwrap();
+        let error = LogStore::open_unchecked(dir.path()).err().unwrap();
 
         assert!(error.to_string().contains(name), "{error}");
         assert!(dir.path().join(name).exists());
@@ -127,6 +127,6 @@ fn a_flipped_generation_number_deletes_nothing() {
 
     let opened = State::open(dir.path(), CLUSTER, Arc::new(NoObserver));
 
-    assert!(matches!(opened, Err(StateError::GenerationLost(_))));
+    assert!(matches!(opened, Err(StateError::Damaged(_))));
     assert!(real.join("CURRENT").exists());
 }

@@ -48,7 +48,7 @@ fn membership(voters: &[NodeId]) -> Membership {
 
 impl Directory {
     fn move_log_into_a_table(&self) {
-        LogStore::open(self.path()).unwrap().close();
+        LogStore::open_unchecked(self.path()).unwrap().close();
     }
 
     /// Flips a bit of the row with this index, in the files under `part`.
@@ -98,19 +98,6 @@ impl Directory {
     async fn assert_has_all_rows(&self) {
         assert_eq!(self.readable_rows().await, Vec::from_iter(2..=LAST));
     }
-
-    async fn assert_start_changes_nothing(&self, expected: &str) {
-        let before = contents(self.path());
-        let error = self.open().await.err().unwrap().to_string();
-
-        assert!(error.contains(expected), "{error}");
-        assert!(contents(self.path()) == before, "the start wrote");
-    }
-
-    fn last_repair(&self) -> Option<String> {
-        let record = RepairRecord::load(self.path()).unwrap();
-        record.last().map(|part| part.to_string())
-    }
 }
 
 async fn directory(voters: &[NodeId], applied: usize) -> Directory {
@@ -150,19 +137,14 @@ async fn a_start_drops_no_entry_without_an_intact_copy() {
             .iter()
             .for_each(|row| dir.flip_row("state", *row));
 
-        let error = dir.open().await.err().unwrap().to_string();
-
-        assert!(error.contains("checksum"), "{error}");
-        let log = LogStore::open(dir.path()).unwrap();
-        assert_eq!((log.purged(), log.last_index()), (None, LAST));
-        assert_eq!(dir.last_repair(), None);
+        dir.assert_start_changes_nothing("checksum").await;
     }
 }
 
 #[tokio::test]
 async fn an_open_log_reads_around_damage_and_replaces_its_files() {
     let dir = directory(&[1], 6).await;
-    let mut log = LogStore::open(dir.path()).unwrap();
+    let mut log = LogStore::open_unchecked(dir.path()).unwrap();
     let mut reader = log.get_log_reader().await;
     dir.flip_row("log", 4);
 
@@ -187,13 +169,13 @@ async fn a_damaged_state_is_rebuilt_from_the_snapshot_or_from_the_whole_log() {
         dir.flip_row("state", 4);
         if is_snapshot_intact {
             dir.purge(log_id(1, 2)).await;
+
+            // A start that meets no fault does not scan.
+            assert_eq!(dir.open().await.unwrap().state.applied().index, 6);
+            assert_eq!(dir.last_repair(), None);
         } else {
             dir.flip_row("snapshots", 2);
         }
-
-        // A start does not scan.
-        assert_eq!(dir.open().await.unwrap().state.applied().index, 6);
-        assert_eq!(dir.last_repair(), None);
 
         dir.mark_state_damaged();
         dir.assert_has_all_rows().await;
@@ -216,7 +198,7 @@ async fn a_state_that_does_not_open_is_rebuilt_and_only_the_last_copy_is_kept() 
         }
 
         dir.assert_has_all_rows().await;
-        let kept = crate::files::names_in(&dir.path().join("damaged-state")).unwrap();
+        let kept = crate::data_dir::files::names_in(&dir.path().join("damaged-state")).unwrap();
         assert_eq!(kept, [generation]);
     }
 }
@@ -311,6 +293,54 @@ async fn a_recovery_keeps_the_entries_that_can_rebuild_a_damaged_state() {
 }
 
 #[tokio::test]
+async fn a_recovery_rebuilds_a_state_that_does_not_open() {
+    for (voters, has_marker) in [(&[1][..], false), (&[1, 2, 3], true)] {
+        let dir = directory(voters, 6).await;
+        fs::write(dir.path().join("state/gen-1/CURRENT"), "damaged").unwrap();
+        if !has_marker {
+            fs::remove_file(dir.path().join("marker")).unwrap();
+        }
+
+        let survivor = SurvivingNode::open(dir.path()).await.unwrap();
+        assert!(survivor.rebuilds_state() && !survivor.is_suspect());
+        survivor.make_sole_member(Vec::new()).await.unwrap();
+
+        dir.assert_has_all_rows().await;
+    }
+}
+
+#[tokio::test]
+async fn a_state_without_its_current_file_keeps_its_tables() {
+    let dir = directory(&[1], 6).await;
+    dir.purge(log_id(1, 2)).await;
+    dir.remove("snapshots");
+    fs::remove_file(dir.path().join("state/gen-1/CURRENT")).unwrap();
+
+    dir.assert_start_changes_nothing("gen-1/CURRENT is missing")
+        .await;
+}
+
+#[tokio::test]
+async fn a_damaged_marker_slot_is_reported_unless_the_log_is_ahead_of_the_other() {
+    let mut repairs = Vec::new();
+
+    for offset in [0, 4096] {
+        let dir = directory(&[1], 6).await;
+        let path = dir.path().join("marker");
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[offset..offset + 512].fill(0);
+        fs::write(path, bytes).unwrap();
+
+        let log = dir.open().await.unwrap().log;
+        assert_eq!(log.find_damage().await.unwrap(), None);
+        repairs.push(dir.last_repair());
+    }
+
+    repairs.sort();
+    assert_eq!(repairs, [None, Some("log marker".to_owned())]);
+}
+
+#[tokio::test]
 async fn a_lost_manifest_loses_no_entry() {
     for (part, file, is_deleted) in [
         ("state", "MANIFEST", true),
@@ -328,19 +358,13 @@ async fn a_lost_manifest_loses_no_entry() {
             }
         }
 
-        if part == "log" {
-            let survivor = SurvivingNode::open(dir.path()).await.unwrap();
-            assert_eq!(survivor.log_fault(), Some(LogFault::NoEntryLost), "{file}");
-            survivor.make_sole_member(Vec::new()).await.unwrap();
-        }
-
         dir.assert_has_all_rows().await;
         assert!(dir.last_repair().is_some(), "{part}");
     }
 }
 
 #[tokio::test]
-async fn a_recovery_reads_past_a_record_type_that_would_hang_rocksdb() {
+async fn a_start_reads_past_a_record_type_that_would_hang_rocksdb() {
     let dir = directory(&[1], 6).await;
     for (path, mut bytes) in contents(&dir.path().join("log")) {
         if path.extension() == Some("log".as_ref()) {
@@ -350,15 +374,13 @@ async fn a_recovery_reads_past_a_record_type_that_would_hang_rocksdb() {
         }
     }
 
-    let survivor = SurvivingNode::open(dir.path()).await.unwrap();
-
-    assert_eq!(survivor.log_fault(), Some(LogFault::NoEntryLost));
+    dir.assert_has_all_rows().await;
 }
 
 #[tokio::test]
 async fn a_rewrite_restores_a_lost_marker() {
     let dir = directory(&[1], 6).await;
-    let log = LogStore::open(dir.path()).unwrap();
+    let log = LogStore::open_unchecked(dir.path()).unwrap();
     fs::remove_file(dir.path().join("marker")).unwrap();
     assert!(log.find_damage().await.unwrap().is_some());
 
@@ -380,7 +402,10 @@ async fn a_short_log_is_not_recovered_if_anything_shows_another_member() {
 
         let error = SurvivingNode::open(dir.path()).await.err().unwrap();
         assert!(
-            matches!(error, RecoverError::LostWithOtherMembers),
+            matches!(
+                error,
+                RecoverError::Storage(OpenError::Refused(Refusal::OtherMembers))
+            ),
             "{error}"
         );
     }
@@ -389,7 +414,7 @@ async fn a_short_log_is_not_recovered_if_anything_shows_another_member() {
 #[tokio::test]
 async fn a_forked_node_opens_only_for_a_recovery() {
     let dir = directory(&[1, 2, 3], 6).await;
-    let mut log = LogStore::open(dir.path()).unwrap();
+    let mut log = LogStore::open_unchecked(dir.path()).unwrap();
     log.mark_forked(log_id(1, 6)).await.unwrap();
     log.purge(log_id(1, 2)).await.unwrap();
     log.close();

@@ -27,6 +27,7 @@ use tenure_raft::{
     peer_server::{PeerHandler, RaftHandle, async_trait, serve},
     peers::Peers,
     state::{NoObserver, State, StateMachine},
+    storage::{self, Storage},
     tls::PeerTlsOptions,
     types::{Member, NodeId, Vote},
 };
@@ -278,8 +279,8 @@ impl TestNode {
 
     pub async fn start_raft_with(&self, timing: Timing) -> RaftHandle {
         let dir = self.handler.dir.path();
-        let log = LogStore::open(dir).unwrap();
-        let state = State::open(dir, CLUSTER, Arc::new(NoObserver)).unwrap();
+        let opened = storage::open(dir, CLUSTER, Arc::new(NoObserver)).await;
+        let Storage { log, state, .. } = opened.unwrap();
         let raft = Raft::new(
             self.id,
             raft_config(timing).unwrap(),

@@ -11,7 +11,7 @@ use std::{
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use futures_util::FutureExt as _;
 use tenure_edge::{config::Environment, limits::INFLIGHT_REQUESTS_MAX};
-use tenure_raft::marker::Marker;
+use tenure_raft::log::marker::Marker;
 use tenure_server::{
     RunError,
     config::Config,

@@ -107,6 +107,12 @@ fn describe(survivor: &SurvivingNode) -> String {
     ];
     if let Some(lost) = lost_entries(survivor) {
         facts.push(("Lost log entries".to_owned(), lost));
+    }
+    if survivor.rebuilds_state() {
+        let state = "damaged; it will be rebuilt from the Raft snapshot and the log";
+        facts.push(("State".to_owned(), state.to_owned()));
+    }
+    if has_lost_its_log(survivor) {
         return format!("{}\n{}", key_values(&facts), describe_lost_log(survivor));
     }
 
@@ -138,13 +144,17 @@ fn describe(survivor: &SurvivingNode) -> String {
     )
 }
 
-/// Names the entries that the only member of a cluster has lost, if its log is damaged.
+/// Returns whether the server is the only member of its cluster, and no start accepts its log.
+fn has_lost_its_log(survivor: &SurvivingNode) -> bool {
+    survivor.log_fault().is_some() && !survivor.is_forked()
+}
+
+/// Names the entries that the recovery loses, if it replaces the log.
 fn lost_entries(survivor: &SurvivingNode) -> Option<String> {
     Some(match survivor.log_fault()? {
         LogFault::LostEntries(lost) => format!("index {} to {}", lost.start(), lost.end()),
         LogFault::UnknownLoss(first) => format!("unknown; any from index {first} on"),
         LogFault::NoEntryLost => "none".to_owned(),
-        LogFault::Forked => return None,
     })
 }
 
@@ -166,7 +176,7 @@ fn describe_lost_log(survivor: &SurvivingNode) -> String {
 
 fn next_steps(survivor: &SurvivingNode, hold_expiration: bool) -> String {
     let name = survivor.name();
-    let mut text = if lost_entries(survivor).is_some() {
+    let mut text = if has_lost_its_log(survivor) {
         format!("Success! {name} has a new Raft log. Start and unseal it, and check its disk.")
     } else {
         format!(

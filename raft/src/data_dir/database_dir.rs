@@ -5,7 +5,7 @@ use std::{io, path::Path};
 
 use fs_err as fs;
 
-use crate::{damage, files};
+use crate::data_dir::{damage, files};
 
 /// Returns the subdirectories of `parent` that Tenure created, and warns about its other entries,
 /// except `own_files`.
@@ -170,6 +170,14 @@ pub(crate) fn parse_number(text: &str) -> Option<u64> {
 /// Returns whether `name` is an SST file. These are immutable.
 pub(crate) fn is_table(name: &str) -> bool {
     is_numbered(name, "", ".sst")
+}
+
+/// Returns the number of an SST file. A later file has a higher one.
+pub(crate) fn table_number(name: &str) -> Option<u64> {
+    name.strip_suffix(".sst")
+        .filter(|_| is_table(name))?
+        .parse()
+        .ok()
 }
 
 pub(crate) fn is_write_ahead_file(name: &str) -> bool {

@@ -16,7 +16,7 @@ use rustix::{
     io::Errno,
 };
 
-use crate::{files, permissions};
+use crate::data_dir::{files, permissions};
 
 /// The directory of the markers.
 pub(crate) const CORE_DIR: &str = "core";

@@ -13,8 +13,9 @@ use std::{io, path::Path};
 use fs_err::{File, OpenOptions, os::unix::fs::FileExt};
 use tenure_platform::blocking::simulated_fsync;
 
+use super::{LogError, Loss};
 use crate::{
-    files,
+    data_dir::files,
     types::{LogId, Vote},
 };
 
@@ -40,6 +41,22 @@ pub struct Mark {
     pub vote: Option<Vote>,
 }
 
+impl Mark {
+    /// Returns whether a leader has contradicted the log. `last` is then no real entry.
+    pub(crate) fn is_forked(&self) -> bool {
+        self.last.is_some_and(|last| last.index() == FORKED_INDEX)
+    }
+}
+
+/// What a marker's two slots hold.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Slots {
+    /// The newer valid one.
+    pub mark: Mark,
+    /// Whether the other is torn or damaged. It may have been the newer one.
+    pub has_invalid: bool,
+}
+
 /// The open marker file.
 pub struct Marker {
     file: File,
@@ -60,65 +77,75 @@ impl Marker {
         files::remove_file_if_exists(&staged)?;
         let file = files::create_private_file(&staged)?;
         file.write_all_at(&vec![0; 2 * SLOT_STRIDE_BYTES as usize], 0)?;
-        file.write_all_at(&encode(1, &mark), SLOT_STRIDE_BYTES)?;
+
+        // A mark that matters is stored twice, so that an empty slot is recognized as damage.
+        let sequences = if mark == Mark::default() {
+            1..=1
+        } else {
+            2..=3
+        };
+        for sequence in sequences.clone() {
+            file.write_all_at(&encode(sequence, &mark), (sequence % 2) * SLOT_STRIDE_BYTES)?;
+        }
+
         file.sync_all()?;
         fs_err::rename(&staged, path)?;
         files::sync_parent(path)?;
         Ok(Self {
             file,
-            sequence: 1,
+            sequence: *sequences.end(),
             mark,
         })
     }
 
     /// Opens the file and reads the newer valid slot. Fails if neither is valid, which a crash
     /// alone cannot cause.
-    pub fn open(path: &Path) -> io::Result<Self> {
+    pub fn open(path: &Path) -> Result<Self, LogError> {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
         // A killed process may have left the newer slot unsynced, and the next write replaces the other.
         file.sync_data()?;
 
-        Self::from_file(file, path)
+        Ok(Self::from_file(file, path)?.0)
     }
 
     /// Returns the mark in a file, without write access. Fails as [`Self::open`] does.
-    pub fn read(path: &Path) -> io::Result<Mark> {
-        Ok(Self::from_file(File::open(path)?, path)?.mark)
+    pub fn read(path: &Path) -> Result<Mark, LogError> {
+        Ok(Self::read_slots(path)?.mark)
     }
 
-    fn from_file(file: File, path: &Path) -> io::Result<Self> {
-        let damaged = |problem: &str| {
-            let message = format!(
-                "the log marker {} is {problem}, so the Raft log cannot be verified. Move the \
-                 data directory aside and join the cluster as a new node, or run `tenure operator \
-                 raft recover` if this is the only node",
-                path.display()
-            );
-            io::Error::new(io::ErrorKind::InvalidData, message)
-        };
+    pub(super) fn read_slots(path: &Path) -> Result<Slots, LogError> {
+        let (marker, valid_slots) = Self::from_file(File::open(path)?, path)?;
+
+        Ok(Slots {
+            mark: marker.mark,
+            // The other slot is unwritten only after the first write.
+            has_invalid: valid_slots == 1 && marker.sequence > 1,
+        })
+    }
+
+    /// Also returns the number of valid slots.
+    fn from_file(file: File, path: &Path) -> Result<(Self, usize), LogError> {
+        let damaged = |problem| LogError::Lost(Loss::Marker(path.to_owned(), problem));
         if file.metadata()?.len() < SLOT_STRIDE_BYTES + SLOT_BYTES as u64 {
             return Err(damaged("empty or truncated"));
         }
 
-        let mut newest: Option<(u64, Mark)> = None;
+        let mut valid = Vec::new();
         for slot in 0..2 {
             let mut bytes = [0; SLOT_BYTES];
             file.read_exact_at(&mut bytes, slot * SLOT_STRIDE_BYTES)?;
-            if let Some(found) = decode(&bytes)?
-                && newest.is_none_or(|newest| found.0 > newest.0)
-            {
-                newest = Some(found);
-            }
+            valid.extend(decode(&bytes)?);
         }
-        let Some((sequence, mark)) = newest else {
+        let Some(&(sequence, mark)) = valid.iter().max_by_key(|(sequence, _)| sequence) else {
             return Err(damaged("corrupt in both slots"));
         };
 
-        Ok(Self {
+        let marker = Self {
             file,
             sequence,
             mark,
-        })
+        };
+        Ok((marker, valid.len()))
     }
 
     /// Returns the current mark.
@@ -296,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn truncated_marker_error_names_the_file_and_the_remedy() {
+    fn truncated_marker_error_names_the_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("marker");
         let marker = Marker::create(&path).unwrap();
@@ -305,7 +332,6 @@ mod tests {
             let error = Marker::open(&path).err().unwrap().to_string();
             assert!(error.contains(path.to_str().unwrap()), "{error}");
             assert!(error.contains("empty or truncated"), "{error}");
-            assert!(error.contains("join the cluster as a new node"), "{error}");
         }
     }
 }

@@ -1,5 +1,4 @@
-//! Remembers that a database's files are damaged. Only faults of this node's disk count. A record
-//! that fails to decode or decrypt must not, because it can be the same on every node.
+//! Finds and remembers a [fault](super::fault) in a database's files.
 
 mod ffi;
 mod records;
@@ -17,29 +16,12 @@ pub(crate) use self::{
     ffi::{on_compaction_damage, verify_checksums},
     records::{check_record_types, invalidate_record_types},
 };
-use crate::files;
+use crate::data_dir::files;
 
 /// The file in a damaged database's directory. It holds the first error.
 pub(crate) const FILE: &str = "damaged";
 /// The name of that file while it is written.
 pub(crate) const STAGED_FILE: &str = "damaged.new";
-
-/// Returns whether RocksDB reports wrong bytes, an unreadable sector or a missing file. Its C
-/// API provides only the text of an error.
-pub(crate) fn is_damage(error: &impl Display) -> bool {
-    let text = error.to_string();
-
-    [
-        "Corruption: ",
-        "While pread offset",
-        "While reading file sequentially",
-        "No such file or directory: while link file to",
-        "No such file or directory: While open a file for random read",
-        "No such file or directory: While opening a file for sequentially reading",
-    ]
-    .iter()
-    .any(|sign| text.contains(sign))
-}
 
 /// Lets a crash test abort the process at a step of a repair.
 #[cfg_attr(not(feature = "failpoints"), allow(unused_variables))]
@@ -99,31 +81,5 @@ impl Damage {
         files::remove_file_if_exists(&self.file)?;
         self.is_found.store(false, Ordering::Release);
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_lack_of_resources_is_not_damage() {
-        for (error, expected) in [
-            ("Corruption: block checksum mismatch", true),
-            (
-                "IO error: While pread offset 0 len 9: 1.sst: Input/output error",
-                true,
-            ),
-            (
-                "IO error: While open a file for random read: 1.sst: Too many open files",
-                false,
-            ),
-            (
-                "IO error: No space left on device: While appending to file: 1.sst",
-                false,
-            ),
-        ] {
-            assert_eq!(is_damage(&error), expected, "{error}");
-        }
     }
 }

@@ -9,12 +9,12 @@ use std::{
 use librocksdb_sys as sys;
 use rocksdb::{AsRawPtr, DB, Options};
 
-use super::is_damage;
+use crate::data_dir::fault::Fault;
 
 /// `BackgroundErrorReason::kCompaction`.
 const REASON_COMPACTION: u32 = 1;
 
-type Handler = Box<dyn Fn(&str) -> bool + Send + Sync>;
+type Handler = Box<dyn Fn(&Fault) -> bool + Send + Sync>;
 
 /// Reads the blocks of all table files, one at a time, and verifies their checksums. Blocks.
 pub(crate) fn verify_checksums(db: &DB) -> io::Result<()> {
@@ -25,14 +25,17 @@ pub(crate) fn verify_checksums(db: &DB) -> io::Result<()> {
         sys::rocksdb_verify_checksum(db.as_raw_ptr(), &raw mut error);
         take_message(error)
     };
-    message.map_or(Ok(()), |message| Err(io::Error::other(message)))
+    let Some(message) = message else {
+        return Ok(());
+    };
+    Err(Fault::from_rocksdb(&message).map_or_else(|| io::Error::other(message), Into::into))
 }
 
 /// Calls `handler` with the error when a compaction finds damage. If it returns true, the database
 /// keeps accepting writes. That is safe, because a failed compaction changes no live file.
 pub(crate) fn on_compaction_damage(
     options: &mut Options,
-    handler: impl Fn(&str) -> bool + Send + Sync + 'static,
+    handler: impl Fn(&Fault) -> bool + Send + Sync + 'static,
 ) {
     let handler: Box<Handler> = Box::new(Box::new(handler));
 
@@ -72,7 +75,8 @@ unsafe extern "C" fn on_background_error(
         let mut error = ptr::null_mut();
         sys::rocksdb_status_ptr_get_error(status, &raw mut error);
 
-        if take_message(error).is_some_and(|message| is_damage(&message) && handler(&message)) {
+        let fault = take_message(error).and_then(|message| Fault::from_rocksdb(&message));
+        if fault.is_some_and(|fault| handler(&fault)) {
             sys::rocksdb_reset_status(status);
         }
     }

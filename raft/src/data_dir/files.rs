@@ -12,7 +12,7 @@ use fs_err::{self as fs, File, OpenOptions, os::unix::fs::OpenOptionsExt};
 use rustix::io::Errno;
 use tenure_platform::blocking::{Thread, spawn_thread};
 
-use crate::permissions::{self, DIR_MODE};
+use crate::data_dir::permissions::{self, DIR_MODE};
 
 /// The mode of new files.
 const FILE_MODE: u32 = 0o600;

@@ -13,7 +13,7 @@ use std::{
 
 use fs_err as fs;
 
-use crate::vault_data;
+use super::{layout, vault_data};
 
 /// The mode of new directories: accessible only to the owner.
 pub(crate) const DIR_MODE: u32 = 0o700;
@@ -21,26 +21,6 @@ const GROUP_AND_OTHER_BITS: u32 = 0o077;
 const SHARED_WRITE_BITS: u32 = 0o022;
 const WORLD_WRITABLE: u32 = 0o002;
 const STICKY: u32 = 0o1000;
-
-/// The entries that a node reads from its data directory.
-const NODE_ENTRIES: [&str; 16] = [
-    "complete-until",
-    "damaged-log",
-    "damaged-state",
-    "fenced",
-    "first-members",
-    "founder.key",
-    "identity.crt",
-    "identity.key",
-    "incoming",
-    "log",
-    "marker",
-    "node",
-    "removed",
-    "repaired",
-    "snapshots",
-    "state",
-];
 
 /// Protects the data directory. Other users keep their access to that of a standalone node.
 pub(crate) fn protect_data_dir(data_dir: &Path, is_standalone: bool) -> io::Result<()> {
@@ -70,7 +50,7 @@ pub(crate) fn check_shared_data_dir(data_dir: &Path, is_standalone: bool) -> io:
         return Ok(());
     }
 
-    check_owners(data_dir, &NODE_ENTRIES)
+    check_owners(data_dir, layout::ENTRIES)
 }
 
 /// Makes a directory accessible only to its owner.

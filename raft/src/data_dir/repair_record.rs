@@ -12,10 +12,7 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 
-use crate::files;
-
-/// The file in the data directory. It holds the description of the last repair.
-const FILE: &str = "repaired";
+use crate::data_dir::{files, layout::REPAIRED_FILE};
 
 /// The last repair that no manual check has followed.
 pub(crate) struct RepairRecord {
@@ -27,7 +24,7 @@ pub(crate) struct RepairRecord {
 
 impl RepairRecord {
     pub fn load(data_dir: &Path) -> io::Result<Self> {
-        let file = data_dir.join(FILE);
+        let file = data_dir.join(REPAIRED_FILE);
         let last = match fs_err::read(&file) {
             Ok(text) => Some(String::from_utf8_lossy(&text).trim_end().to_owned()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,

@@ -6,9 +6,12 @@ use std::{fs, io, path::Path};
 use prost::Message;
 use tenure_proto::internal as wire;
 
-use crate::{codec, files, limits::FORMAT, types::LogId};
-
-const FILE: &str = "complete-until";
+use crate::{
+    codec,
+    data_dir::{files, layout::COMPLETENESS_FILE},
+    limits::FORMAT,
+    types::LogId,
+};
 
 /// Records that the entries up to `log_id`, which must be durable, hold every write that was
 /// acknowledged before `time_ms`. Blocks.
@@ -21,12 +24,12 @@ pub(crate) fn save(data_dir: &Path, time_ms: u64, log_id: &LogId) -> io::Result<
 
     let mut content = record.encode_to_vec();
     content.extend(crc32fast::hash(&content).to_be_bytes());
-    files::replace_file(&data_dir.join(FILE), &content)
+    files::replace_file(&data_dir.join(COMPLETENESS_FILE), &content)
 }
 
 /// Returns the recorded time and entry, unless the file is missing or damaged. Blocks.
 pub(crate) fn load(data_dir: &Path) -> Option<(u64, LogId)> {
-    let content = fs::read(data_dir.join(FILE)).ok()?;
+    let content = fs::read(data_dir.join(COMPLETENESS_FILE)).ok()?;
     let (encoded, checksum) = content.split_last_chunk()?;
     if crc32fast::hash(encoded).to_be_bytes() != *checksum {
         return None;
@@ -38,7 +41,7 @@ pub(crate) fn load(data_dir: &Path) -> Option<(u64, LogId)> {
 }
 
 pub(crate) fn remove(data_dir: &Path) -> io::Result<()> {
-    files::remove_file_if_exists(&data_dir.join(FILE))
+    files::remove_file_if_exists(&data_dir.join(COMPLETENESS_FILE))
 }
 
 #[cfg(test)]
@@ -48,7 +51,7 @@ mod tests {
     #[test]
     fn the_file_has_a_fixed_layout_and_is_ignored_if_damaged() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join(FILE);
+        let path = dir.path().join(COMPLETENESS_FILE);
         let log_id = LogId::new(2.into(), 3);
 
         save(dir.path(), 9, &log_id).unwrap();

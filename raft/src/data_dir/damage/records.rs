@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{database_dir, files};
+use crate::data_dir::{database_dir, fault::Fault, files};
 
 /// No record spans two blocks.
 const BLOCK_BYTES: u64 = 32 << 10;
@@ -25,10 +25,8 @@ const UNKNOWN_TYPE: u8 = 127;
 pub(crate) fn check_record_types(dir: &Path) -> io::Result<()> {
     for path in record_files(dir) {
         if find_recycled_types(&path).is_ok_and(|offsets| !offsets.is_empty()) {
-            return Err(io::Error::other(format!(
-                "Corruption: a record in {} has an invalid type",
-                path.display()
-            )));
+            let cause = format!("a record in {} has an invalid type", path.display());
+            return Err(Fault::Checksum(cause).into());
         }
     }
 
@@ -112,7 +110,10 @@ mod tests {
 
     use rocksdb::DB;
 
-    use crate::{damage::is_damage, files, rocks};
+    use crate::{
+        data_dir::{fault::is_damage, files},
+        rocks,
+    };
 
     #[test]
     fn a_flipped_record_type_is_damage_instead_of_a_hang() {

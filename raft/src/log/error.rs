@@ -1,0 +1,60 @@
+//! The reasons why a log does not open.
+
+use std::{io, path::PathBuf};
+
+use thiserror::Error;
+
+use crate::codec::CodecError;
+
+/// Something durable that the log lacks, or cannot prove to have. The node may have promised it to a
+/// quorum, so it must not vote.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Loss {
+    /// Fsynced entries are missing.
+    #[error(
+        "the Raft log is shorter than it was: it was durable up to index {marker}, and now ends at \
+         {}. The disk lost data, or this is an older copy of the data directory",
+        found.map_or_else(|| "nothing".to_owned(), |found| found.to_string())
+    )]
+    Shorter {
+        /// Last index that was durable.
+        marker: u64,
+        /// Last index found.
+        found: Option<u64>,
+    },
+    /// The fsynced vote is missing. Voting again could elect two leaders in one term.
+    #[error("this node's Raft vote was lost")]
+    Vote,
+    /// The entry at the marker's index differs from the one that was fsynced.
+    #[error(
+        "the log entry at index {index} has term {found}, but the marker records term {marker}"
+    )]
+    Mismatch {
+        /// Index of the entry.
+        index: u64,
+        /// Term in the marker.
+        marker: u64,
+        /// Term in the log.
+        found: u64,
+    },
+    /// The marker at this path has this problem.
+    #[error("the log marker {} is {}, so the Raft log cannot be verified", .0.display(), .1)]
+    Marker(PathBuf, &'static str),
+}
+
+/// An error from opening the log.
+#[derive(Debug, Error)]
+pub enum LogError {
+    /// The log has lost data.
+    #[error(transparent)]
+    Lost(#[from] Loss),
+    /// Data is undecodable or was written by a newer version.
+    #[error(transparent)]
+    Codec(#[from] CodecError),
+    /// A file operation failed.
+    #[error("log: {0}")]
+    Io(#[from] io::Error),
+    /// A RocksDB error.
+    #[error("log: {0}")]
+    Rocks(#[from] rocksdb::Error),
+}

@@ -1,0 +1,296 @@
+//! Reads a log's files without changing them, however damaged they are, and replaces a stopped node's
+//! log with some of its entries. [`crate::storage`] decides whether losing the rest is safe.
+
+use std::{
+    collections::BTreeSet,
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use openraft::LogIdOptionExt;
+use rocksdb::{DB, Direction, IteratorMode};
+
+use super::{
+    Inner, LogError, LogReader, Loss, keys,
+    marker::{Mark, Marker, Slots},
+    memory::LogCache,
+    open,
+    rewrite::{self, Contents, REINDEXED_PREFIX},
+};
+use crate::{
+    codec,
+    data_dir::{
+        damage, database_dir,
+        fault::{Fault, is_damage},
+        files,
+        layout::{DAMAGED_LOG_DIR, LOG_DIR, MARKER_FILE},
+    },
+    rocks, snapshot,
+    types::{Entry, LogId, Vote},
+};
+
+/// The entries that a new log takes from the old one: those after `base`, up to `last`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Kept {
+    pub base: Option<LogId>,
+    pub last: Option<LogId>,
+}
+
+/// How a log's unlisted table files compare with the listed ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum UnlistedTables {
+    None,
+    /// They may be the inputs of a finished compaction, which hold deleted entries.
+    SomeOlder,
+    AllNewer,
+}
+
+/// A log that is open for reading only. A missing one is empty.
+pub(crate) struct StoredLog {
+    inner: Arc<Inner>,
+    /// `None` if the marker is missing or corrupt.
+    pub slots: Option<Slots>,
+    /// What the log lacks, compared with its marker.
+    pub loss: Option<Loss>,
+    /// The fault that would fail [`super::LogStore::open`].
+    pub fault: Option<Fault>,
+    /// The files that `inner` reads, if they are not the log's own.
+    copy: Option<ReindexedCopy>,
+}
+
+/// A temporary copy of a log, whose manifest RocksDB has rebuilt from the other files.
+struct ReindexedCopy(PathBuf);
+
+impl Drop for ReindexedCopy {
+    fn drop(&mut self) {
+        let _ = fs_err::remove_dir_all(&self.0);
+    }
+}
+
+impl StoredLog {
+    /// Opens the files that the manifest lists. Fails only for errors that are not damage. Blocks.
+    pub fn open(data_dir: &Path) -> Result<Self, LogError> {
+        Self::open_database(data_dir, &rewrite::database_path(&data_dir.join(LOG_DIR))?)
+    }
+
+    /// Opens all readable files, whether or not the manifest lists them. Blocks.
+    pub fn reindex(&self) -> Result<Option<Self>, LogError> {
+        let data_dir = &self.inner.data_dir;
+        let log_dir = data_dir.join(LOG_DIR);
+        let path = rewrite::database_path(&log_dir)?;
+        if !database_dir::has_database_files(&path)? {
+            return Ok(None);
+        }
+
+        let copy = ReindexedCopy(snapshot::unused_path(&log_dir, REINDEXED_PREFIX));
+        let indexed = database_dir::copy(&path, &copy.0);
+        match indexed.and_then(|()| rocks::rebuild_log_manifest(&copy.0)) {
+            Err(error) if is_damage(&error) => return Ok(None),
+            indexed => indexed?,
+        }
+
+        let mut log = Self::open_database(data_dir, &copy.0)?;
+        log.copy = Some(copy);
+        Ok(Some(log))
+    }
+
+    fn open_database(data_dir: &Path, path: &Path) -> Result<Self, LogError> {
+        let (slots, mut loss) = match open::read_marker(data_dir, path) {
+            Ok(slots) => (Some(slots), None),
+            Err(LogError::Lost(loss)) => (None, Some(loss)),
+            Err(error) => return Err(error),
+        };
+        let mark = slots.map(|slots| slots.mark).unwrap_or_default();
+
+        let mut db = None;
+        let exists = fs_err::exists(path.join("CURRENT"))?;
+        let mut open_as_a_start_does = || {
+            if exists {
+                database_dir::reject_false_wal(path)?;
+                db = Some(rocks::open_for_reading(path, &rocks::log_options()?)?);
+            }
+            open::load_checked(db.as_ref(), mark)
+        };
+
+        let mut fault = None;
+        let mut memory = None;
+        match open_as_a_start_does() {
+            Ok(loaded) => memory = loss.is_none().then_some(loaded),
+            Err(LogError::Lost(found)) => loss = Some(found),
+            Err(error) => fault = Some(Fault::find(&error).ok_or(error)?),
+        }
+
+        // This also reads past a damaged write-ahead record. If that was a truncation, its entries
+        // reappear, so it is only for a log that cannot be read otherwise.
+        if exists && (db.is_none() || loss.is_some()) {
+            db = match rocks::open_damaged(path) {
+                Err(error) if is_damage(&error) => None,
+                opened => Some(opened?),
+            };
+        }
+
+        if let Some(Ok(Some(format))) = db.as_ref().map(|db| db.get(keys::FORMAT)) {
+            open::check_format(&format)?;
+        }
+
+        let memory = memory.unwrap_or_else(|| load_readable(db.as_ref(), mark));
+        Ok(Self {
+            inner: Arc::new(Inner::read_only(data_dir.to_owned(), db, memory)),
+            slots,
+            loss,
+            fault,
+            copy: None,
+        })
+    }
+
+    pub fn has_database(&self) -> bool {
+        self.inner.with_db(|_| io::Result::Ok(())).is_ok()
+    }
+
+    /// Returns a reader. It has no entries if the log has a loss or a fault.
+    pub fn reader(&self) -> LogReader {
+        LogReader::new(Arc::clone(&self.inner))
+    }
+
+    /// Looks up an entry, even outside the reader's bounds. Blocks.
+    pub fn read_entry(&self, index: u64) -> io::Result<Entry> {
+        if !self.has_database() {
+            return Err(Fault::Gap(index).into());
+        }
+        self.inner.read_entry(index)
+    }
+
+    /// Returns the table files that the manifest does not list, which opening the log would delete. A
+    /// crash during a flush or a compaction leaves some, and so does damage to the manifest.
+    pub fn unlisted_tables(&self) -> io::Result<UnlistedTables> {
+        let Ok(path) = self
+            .inner
+            .with_db(|db| io::Result::Ok(db.path().to_owned()))
+        else {
+            return Ok(UnlistedTables::None);
+        };
+
+        let listed = self.inner.with_db(DB::live_files)?;
+        let listed: BTreeSet<_> = listed
+            .iter()
+            .filter_map(|file| database_dir::table_number(file.name.trim_start_matches('/')))
+            .collect();
+        let oldest = files::names_in(&path)?
+            .iter()
+            .filter_map(|name| database_dir::table_number(name))
+            .filter(|number| !listed.contains(number))
+            .min();
+
+        Ok(match oldest {
+            None => UnlistedTables::None,
+            Some(oldest) if Some(&oldest) > listed.last() => UnlistedTables::AllNewer,
+            Some(_) => UnlistedTables::SomeOlder,
+        })
+    }
+
+    /// Verifies every block, and that no entry is missing between the log's bounds. Blocks.
+    pub fn verify(&self) -> io::Result<()> {
+        let bounds = self.reader().bounds();
+        let indexes = bounds.purged.next_index()..bounds.last.next_index();
+
+        self.inner.with_db(|db| {
+            damage::verify_checksums(db)?;
+
+            let mut entries = db.raw_iterator();
+            entries.seek(keys::entry(indexes.start));
+            for index in indexes {
+                if entries.key().and_then(keys::parse_index) != Some(index) {
+                    entries.status().map_err(io::Error::other)?;
+                    return Err(Fault::Gap(index).into());
+                }
+                entries.next();
+            }
+            io::Result::Ok(())
+        })
+    }
+
+    /// Returns whether `other` has this log's entries up to the marker. Blocks.
+    pub fn has_same_synced_entries(&self, other: &Self) -> io::Result<bool> {
+        let first = self.reader().bounds().purged.next_index();
+        let end = self.slots.and_then(|slots| slots.mark.last).next_index();
+        let count = end.saturating_sub(first) as usize;
+
+        let first = keys::entry(first);
+        let from_first = IteratorMode::From(&first, Direction::Forward);
+        self.inner.with_db(|own| {
+            other.inner.with_db(|other| {
+                let [own, other] = [own, other].map(|db| db.iterator(from_first).take(count));
+                io::Result::Ok(own.eq(other))
+            })
+        })
+    }
+
+    /// Replaces the log with the `kept` entries. Blocks.
+    pub fn replace(&self, kept: Kept) -> io::Result<()> {
+        let _lock = open::lock_exclusively(&self.inner.data_dir.join(LOG_DIR))?;
+        self.rewrite(kept, None, &[])
+    }
+
+    /// Replaces the log with the `kept` entries, a vote for a new term, and that term's first
+    /// `entries`. Keeps a copy of the old log. Blocks.
+    pub fn restart(&self, kept: Kept, vote: Vote, entries: &[Entry]) -> io::Result<()> {
+        let data_dir = &self.inner.data_dir;
+        let log_dir = data_dir.join(LOG_DIR);
+        files::create_private_dir(&log_dir)?;
+        let _lock = open::lock_exclusively(&log_dir)?;
+
+        let old = data_dir.join(DAMAGED_LOG_DIR);
+        let old = old.join(vote.leader_id.term.to_string());
+        database_dir::remove(&old)?;
+        database_dir::copy(&rewrite::database_path(&log_dir)?, &old)?;
+
+        self.rewrite(kept, Some(vote), entries)?;
+
+        // The marker changes last, so that the node never starts without the new entries.
+        let mark = Mark {
+            last: entries.last().map(|entry| entry.log_id),
+            vote: Some(vote),
+        };
+        Marker::create_with(&data_dir.join(MARKER_FILE), mark).map(drop)
+    }
+
+    fn rewrite(&self, kept: Kept, vote: Option<Vote>, appended: &[Entry]) -> io::Result<()> {
+        let log_dir = self.inner.data_dir.join(LOG_DIR);
+        let end = kept.last.next_index();
+
+        let memory = self.inner.memory();
+        let contents = Contents {
+            vote: vote.or(memory.vote),
+            committed: memory.committed.filter(|id| id.index() < end),
+            purged: kept.base,
+            indexes: kept.base.next_index()..end + appended.len() as u64,
+        };
+        drop(memory);
+
+        rewrite::write_copy(&log_dir, contents, |index| {
+            let position = index.checked_sub(end).map(|position| position as usize);
+            match position.and_then(|position| appended.get(position)) {
+                Some(entry) => Ok(codec::encode_entry(entry)),
+                None => self.inner.read_encoded(index),
+            }
+        })?;
+        rewrite::switch(&log_dir)
+    }
+}
+
+/// Loads those of a damaged log's records that are readable.
+fn load_readable(db: Option<&DB>, mark: Mark) -> LogCache {
+    let read_id = |key| open::read_log_id(db?, key).ok()?;
+
+    // The marker has every vote that was acknowledged.
+    let stored = db.and_then(|db| open::read_vote(db).ok()?);
+    let vote = if stored >= mark.vote {
+        stored
+    } else {
+        mark.vote
+    };
+
+    let committed = read_id(keys::COMMITTED);
+    LogCache::new(vote, committed, read_id(keys::PURGED), None, None)
+}
