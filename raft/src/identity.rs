@@ -52,7 +52,12 @@ pub enum IdentityError {
         source: io::Error,
     },
     /// A file has invalid content.
-    #[error("{path} is damaged: {reason}", path = path.display())]
+    #[error(
+        "{path} is damaged: {reason}. {remedy}. If this is the only node, see \
+         docs/operations/damaged-nodes.md#repair-a-single-node",
+        path = path.display(),
+        remedy = remedy(path)
+    )]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -77,6 +82,15 @@ pub enum IdentityError {
     /// Key generation failed.
     #[error("failed to generate the node key: {0}")]
     Generate(String),
+}
+
+fn remedy(damaged: &Path) -> &'static str {
+    if damaged.ends_with(CERTIFICATE_FILE) {
+        "Delete that file, and the next start creates it again"
+    } else {
+        "Restore that file from a copy of this node's volume, or move the data directory aside and \
+         join the cluster as a new node"
+    }
 }
 
 impl IdentityError {
@@ -144,10 +158,31 @@ impl NodeKey {
             }
         };
 
+        Self::from_files(data_dir, &certificate_pem, key_pem.as_bytes())
+    }
+
+    /// Returns the stored pair, or the error on which a start would fail. Changes nothing.
+    pub(crate) fn check_files(data_dir: &Path) -> Result<Option<Self>, IdentityError> {
+        let Some(key_pem) = read_optional(&data_dir.join(KEY_FILE))?.map(Zeroizing::new) else {
+            return Ok(None);
+        };
+
+        match read_optional(&data_dir.join(CERTIFICATE_FILE))? {
+            Some(certificate_pem) => Self::from_files(data_dir, &certificate_pem, &key_pem),
+            None => Self::load(data_dir),
+        }
+        .map(Some)
+    }
+
+    fn from_files(
+        dir: &Path,
+        certificate_pem: &[u8],
+        key_pem: &[u8],
+    ) -> Result<Self, IdentityError> {
         // Check the key separately, so that the error names the file to restore.
-        parse_key(key_pem.as_bytes()).map_err(|e| IdentityError::damaged(&key_path, e))?;
-        Self::from_pem(&certificate_pem, key_pem.as_bytes())
-            .map_err(|e| IdentityError::damaged(&certificate_path, e))
+        parse_key(key_pem).map_err(|e| IdentityError::damaged(&dir.join(KEY_FILE), e))?;
+        Self::from_pem(certificate_pem, key_pem)
+            .map_err(|e| IdentityError::damaged(&dir.join(CERTIFICATE_FILE), e))
     }
 
     /// Loads the pair in `data_dir` without changing anything there.
@@ -261,6 +296,26 @@ impl NodeIdentity {
         .encode_to_vec();
         write_atomically(data_dir, IDENTITY_FILE, &bytes)
     }
+}
+
+/// Fails unless the next start would load this `identity`, and this `key` if it is a stored one.
+pub(crate) fn verify_files(
+    data_dir: &Path,
+    identity: &NodeIdentity,
+    key: Option<&NodeKey>,
+) -> Result<(), IdentityError> {
+    let changed =
+        |name| IdentityError::damaged(&data_dir.join(name), "it is missing or has changed");
+
+    if NodeIdentity::load(data_dir)?.as_ref() != Some(identity) {
+        return Err(changed(IDENTITY_FILE));
+    }
+    if let Some(key) = key
+        && NodeKey::check_files(data_dir)?.is_none_or(|stored| stored.public_key != key.public_key)
+    {
+        return Err(changed(KEY_FILE));
+    }
+    Ok(())
 }
 
 /// Durably records in the identity file that `data_dir` holds data of this cluster version, so that

@@ -186,3 +186,7 @@ pub const CHECK_SILENCE_MS: u64 = 5_000;
 pub const CHECK_SETTLE_MS: u64 = 15_000;
 /// The delay before an incomplete check is repeated, and before a single node's first check.
 pub const CHECK_RETRY_MS: u64 = 3_600_000;
+
+/// The most entries that a leader and a follower compare in search of a command. Each election without
+/// a write adds one.
+pub(crate) const COMPARED_ENTRIES_MAX: usize = 64;

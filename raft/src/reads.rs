@@ -231,9 +231,9 @@ impl Reads {
         let point = match consistency {
             Consistency::Lease => match active_term.and_then(by_lease) {
                 Some(point) => point,
-                None => self.lease.wait(deadline).await?,
+                None => self.wait_for_round(&self.lease, deadline).await?,
             },
-            Consistency::Quorum => self.quorum.wait(deadline).await?,
+            Consistency::Quorum => self.wait_for_round(&self.quorum, deadline).await?,
         };
 
         let clock = &self.confirmer.clock;
@@ -256,5 +256,19 @@ impl Reads {
         let view = self.state.view().map_err(to_read_error)?;
         let time_ms = clock.now_ms().max(point.time_ms).max(view.time_ms());
         Ok((view, time_ms))
+    }
+
+    /// Also waits until the leader has matched the entries with which this node started. Until then,
+    /// its state may be that of another history with the same indexes.
+    async fn wait_for_round(
+        &self,
+        batcher: &ReadBatcher,
+        deadline: Instant,
+    ) -> Result<ReadPoint, ReadError> {
+        let point = batcher.wait(deadline).await?;
+        let compared = self.confirmer.peers.progress().compared_up_to(point.index);
+
+        let compared = timeout_at(deadline, compared).await;
+        compared.map(|()| point).map_err(|_| ReadError::Expired)
     }
 }

@@ -31,7 +31,8 @@ use crate::{
     codec,
     data_dir::{completeness, files, layout::INITIAL_MEMBERS_FILE},
     fence,
-    identity::{IdentityError, NodeIdentity},
+    history::refusals,
+    identity::{IdentityError, NodeIdentity, NodeKey},
     limits::{FENCE_CLUSTER_VERSION, FORMAT},
     removal,
     state::AppliedInfo,
@@ -65,6 +66,15 @@ pub enum RecoverError {
     /// The node is already the only member.
     #[error("this node is already the only member of its cluster: start it normally")]
     AlreadySoleMember,
+    /// These members have refused the node's history, and the operator has not chosen it.
+    #[error(
+        "this node's history conflicts with that of {}, which stopped when this node led. Each side \
+         has acknowledged writes that the other lacks, such as revocations, so the highest term does \
+         not show which to keep. To keep theirs, recover one of them. To keep this node's, pass \
+         -keep-this-history. See docs/operations/damaged-nodes.md#a-majority-has-stopped",
+        .0.join(" and ")
+    )]
+    Refused(Vec<String>),
     /// Reading the identity failed.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -104,6 +114,9 @@ pub struct SurvivingNode {
     is_fenced: bool,
     is_removed: bool,
     is_suspect: bool,
+    /// The names of the members that have refused its history.
+    refused_by: Vec<String>,
+    is_history_chosen: bool,
     /// The first revision after the recovery.
     first_revision: u64,
     complete_until_ms: Option<u64>,
@@ -132,7 +145,12 @@ impl SurvivingNode {
         let is_removed = removal::is_stored(data_dir)?
             || is_leaving(found.membership.membership(), identity.node_id);
         let is_out_of_service = is_fenced || is_removed || storage.log_fault().is_some();
-        check_membership(&found, identity.node_id, is_out_of_service)?;
+        let checked = check_membership(&found, identity.node_id, is_out_of_service);
+        if matches!(checked, Err(RecoverError::AlreadySoleMember)) {
+            // That error's advice holds only if the node can start.
+            NodeKey::check_files(data_dir)?;
+        }
+        checked?;
 
         let first_revision = batch::first_restored_revision(found.applied.revision)
             .ok_or_else(|| io::Error::other("failed to generate random bytes"))?;
@@ -145,6 +163,8 @@ impl SurvivingNode {
         Ok(Self {
             data_dir: data_dir.to_owned(),
             is_suspect: storage.keeps_damaged_state() || found.has_diverged(identity.node_id),
+            refused_by: refusals::names(&refusals::load(data_dir)?, membership),
+            is_history_chosen: false,
             identity,
             storage,
             last_log_id,
@@ -222,6 +242,27 @@ impl SurvivingNode {
         self.storage.is_forked()
     }
 
+    /// Returns the names of the members that stopped because this node's log contradicts theirs.
+    pub fn refused_by(&self) -> &[String] {
+        &self.refused_by
+    }
+
+    /// Allows the recovery although members have refused the node's history.
+    pub fn choose_history(&mut self) {
+        self.is_history_chosen = true;
+    }
+
+    /// Checks that the recovery needs no further choice by the operator.
+    ///
+    /// # Errors
+    /// Members have refused the node's history, and it was not [chosen](Self::choose_history).
+    pub fn check_history(&self) -> Result<(), RecoverError> {
+        if self.refused_by.is_empty() || self.is_history_chosen {
+            return Ok(());
+        }
+        Err(RecoverError::Refused(self.refused_by.clone()))
+    }
+
     /// Returns the ID that the recovery will have. There is none below cluster version 7.
     pub fn recovery_id(&self) -> Option<u64> {
         (self.cluster_version >= FENCE_CLUSTER_VERSION).then_some(self.first_revision)
@@ -260,8 +301,10 @@ impl SurvivingNode {
     /// The caller's `writes` are applied at the first new revision.
     ///
     /// # Errors
-    /// Fails on a disk error. The recovery can be retried.
+    /// Fails as [`Self::check_history`] does, or on a disk error. The recovery can be retried.
     pub async fn make_sole_member(self, writes: Vec<Op>) -> Result<(), RecoverError> {
+        self.check_history()?;
+
         let term = self.storage.highest_term() + 1;
         let entries = self.recovery_entries(term, writes)?;
 

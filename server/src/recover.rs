@@ -30,14 +30,15 @@ pub async fn recover(survivor: SurvivingNode, hold_expiration: bool) -> Result<(
 }
 
 /// Returns whether a recovery holds expiration. It always does for a non-voter and for a fenced,
-/// removed or forked node, because another cluster may be serving. Scripts that recover a voter would never
-/// resume it.
+/// removed, forked or refused node, because another cluster may be serving. Scripts that recover a voter
+/// would never resume it.
 pub fn holds_expiration(survivor: &SurvivingNode, is_requested: bool) -> bool {
     is_requested
         || survivor.is_non_voter()
         || survivor.is_fenced()
         || survivor.is_removed()
         || survivor.is_forked()
+        || !survivor.refused_by().is_empty()
 }
 
 /// Writes the only row of an unencrypted table.

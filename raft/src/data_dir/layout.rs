@@ -15,6 +15,7 @@ pub(crate) const INITIAL_MEMBERS_FILE: &str = "first-members";
 pub(crate) const COMPLETENESS_FILE: &str = "complete-until";
 pub(crate) const FENCED_FILE: &str = "fenced";
 pub(crate) const REMOVED_FILE: &str = "removed";
+pub(crate) const REFUSALS_DIR: &str = "refused-by";
 pub(crate) const REPAIRED_FILE: &str = "repaired";
 /// Its digest identifies the directory in the claim of a self-initialization. The node's TLS key cannot
 /// serve, because a configured key outlives the directory.
@@ -35,6 +36,7 @@ pub(super) const ENTRIES: &[&str] = &[
     COMPLETENESS_FILE,
     FENCED_FILE,
     REMOVED_FILE,
+    REFUSALS_DIR,
     REPAIRED_FILE,
     FOUNDER_KEY_FILE,
 ];

@@ -109,6 +109,11 @@ impl LogStore {
         self.inner.appended_bytes.store(0, Ordering::Relaxed);
     }
 
+    /// Returns a reader.
+    pub fn reader(&self) -> LogReader {
+        LogReader::new(Arc::clone(&self.inner))
+    }
+
     /// Returns the index of the last entry, or 0 for an empty log.
     pub fn last_index(&self) -> u64 {
         self.inner.memory().last.map_or(0, |last| last.index())
@@ -259,7 +264,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn get_log_reader(&mut self) -> LogReader {
-        LogReader::new(Arc::clone(&self.inner))
+        self.reader()
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {

@@ -28,7 +28,9 @@ use super::{
     wire,
 };
 use crate::{
+    history::contents,
     limits::{APPEND_STALL_MS, APPEND_WINDOW_REQUESTS},
+    log::LogReader,
     peers::{SendTime, TrafficClass},
     types::{TypeConfig, Vote},
 };
@@ -50,9 +52,8 @@ where
     let vote = first.vote;
     let needed_commit = network.peers.progress().watch_needed_commit(network.target);
     let input = stream::iter([first]).chain(stream::unfold(input, next_detached));
-    let input = merge_commit_notices(input.boxed(), needed_commit)
-        .fuse()
-        .boxed();
+    let input = merge_commit_notices(input.boxed(), needed_commit).boxed();
+    let input = encode_requests(input, network.log.clone()).fuse().boxed();
 
     let stall_timeout = (network.heartbeat_timeout * 4).max(Duration::from_millis(APPEND_STALL_MS));
     let mut client = network.client(network.append_class)?;
@@ -115,9 +116,29 @@ where
     task.await.ok()?
 }
 
+/// Encodes requests, and adds checksums to each one that does not continue the one before it.
+fn encode_requests(
+    input: BoxStream<'static, AppendEntriesRequest<TypeConfig>>,
+    log: LogReader,
+) -> impl Stream<Item = internal::AppendRequest> {
+    stream::unfold(
+        (input, log, None),
+        |(mut input, log, last_sent)| async move {
+            let request = input.next().await?;
+            let mut encoded = wire::append_request_to_proto(&request);
+            if request.prev_log_id != last_sent {
+                encoded.prev_checksums = contents::checksums(&log, request.prev_log_id).await;
+            }
+
+            let last = request.entries.last().map(|entry| entry.log_id);
+            Some((encoded, (input, log, last.or(request.prev_log_id))))
+        },
+    )
+}
+
 /// The gRPC request body. Records the number and times of the requests that it yields.
 struct RequestStream {
-    input: BoxStream<'static, AppendEntriesRequest<TypeConfig>>,
+    input: BoxStream<'static, internal::AppendRequest>,
     sent: watch::Sender<u64>,
     /// Has room for one time for each request of the window.
     send_times: PollSender<SendTime>,
@@ -137,7 +158,7 @@ impl Stream for RequestStream {
 
         let _ = self.send_times.send_item(SendTime::now());
         self.sent.send_modify(|sent| *sent += 1);
-        Poll::Ready(Some(wire::append_request_to_proto(&request)))
+        Poll::Ready(Some(request))
     }
 }
 

@@ -13,6 +13,8 @@ use tonic::{Code, Request, Response, Status};
 
 use super::heartbeat::HeartbeatStream;
 use crate::{
+    log::LogReader,
+    peer_server::is_contradiction,
     peers::{PeerChannel, PeerError, Peers, TrafficClass},
     types::{Member, NodeId, TypeConfig},
 };
@@ -20,6 +22,7 @@ use crate::{
 /// openraft's client for one node.
 pub struct Network {
     pub(super) peers: Peers,
+    pub(super) log: LogReader,
     pub(super) target: NodeId,
     pub(super) node: Member,
     /// The connection for append requests: `Calls` for heartbeats, `Log` for entries.
@@ -107,6 +110,10 @@ impl Network {
         if status.code() == Code::DeadlineExceeded {
             return self.timed_out(action, limit).into();
         }
+        if is_contradiction(status) {
+            self.peers.progress().record_refusal(self.target);
+        }
+
         // For a transport error, only the innermost source says what happened.
         let cause = successors(status.source(), |&error| error.source()).last();
         self.log_failure(&cause.map_or_else(|| status.message().to_owned(), ToString::to_string));

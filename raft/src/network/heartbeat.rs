@@ -13,7 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
 use super::{append::AppendOutcome, client::Network, wire};
-use crate::{peer_server::HEARTBEAT_HEADER, peers::SendTime, types::TypeConfig};
+use crate::{history::contents, peer_server::HEARTBEAT_HEADER, peers::SendTime, types::TypeConfig};
 
 /// An open stream without an unanswered heartbeat.
 pub(super) struct HeartbeatStream {
@@ -34,9 +34,8 @@ impl Network {
         progress.acknowledge(self.target, heartbeat.vote, heartbeat.prev_log_id);
 
         let limit = self.heartbeat_timeout;
-        let request = wire::append_request_to_proto(heartbeat);
         let sent_at = SendTime::now();
-        match timeout(limit, self.exchange(request)).await {
+        match timeout(limit, self.exchange(heartbeat)).await {
             Ok(Ok(response)) => self.process_response(heartbeat.vote, Some(sent_at), &response),
             Ok(Err(status)) => Err(self.rpc_error(RPCTypes::AppendEntries, limit, &status)),
             Err(_) => Err(self.timed_out(RPCTypes::AppendEntries, limit).into()),
@@ -55,7 +54,12 @@ impl Network {
         self.heartbeat_sent_at = Some(Instant::now());
     }
 
-    async fn exchange(&mut self, request: AppendRequest) -> Result<AppendResponse, Status> {
+    async fn exchange(
+        &mut self,
+        heartbeat: &AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendResponse, Status> {
+        let mut request = wire::append_request_to_proto(heartbeat);
+
         // The follower may have restarted since the last heartbeat, so a failure here is not final.
         if let Some(mut stream) = self.heartbeats.take()
             && stream.requests.try_send(request.clone()).is_ok()
@@ -64,6 +68,8 @@ impl Network {
             self.heartbeats = Some(stream);
             return Ok(response);
         }
+
+        request.prev_checksums = contents::checksums(&self.log, heartbeat.prev_log_id).await;
 
         let mut client = self
             .raft_client(self.append_class)

@@ -24,6 +24,7 @@ use openraft::{
 pub use self::client::Network;
 use self::client::malformed_response;
 use crate::{
+    log::LogReader,
     options::Timing,
     peers::{Peers, TrafficClass},
     snapshot::SnapshotDir,
@@ -42,17 +43,19 @@ pub(crate) mod wire;
 pub struct NetworkFactory {
     peers: Peers,
     timing: Timing,
+    log: LogReader,
 }
 
 impl NetworkFactory {
-    /// Creates a factory that uses the connections of `peers`.
-    pub fn new(peers: Peers, timing: Timing) -> Self {
-        Self { peers, timing }
+    /// Creates a factory that uses the connections of `peers`, and replicates `log`.
+    pub fn new(peers: Peers, timing: Timing, log: LogReader) -> Self {
+        Self { peers, timing, log }
     }
 
     fn client(&self, target: NodeId, node: &Member, append_class: TrafficClass) -> Network {
         Network {
             peers: self.peers.clone(),
+            log: self.log.clone(),
             target,
             node: node.clone(),
             append_class,

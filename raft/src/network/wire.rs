@@ -69,6 +69,7 @@ pub(crate) fn append_request_to_proto(
         prev_log_id: rpc.prev_log_id.as_ref().map(log_id_to_proto),
         entries: rpc.entries.iter().map(entry_to_proto).collect(),
         leader_commit: rpc.leader_commit.as_ref().map(log_id_to_proto),
+        prev_checksums: Vec::new(),
     }
 }
 

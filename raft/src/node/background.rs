@@ -36,7 +36,7 @@ impl Core {
 impl Node {
     /// Spawns the background tasks. They stop with the node, or when it is fenced.
     pub(super) fn start_background_tasks(&self) {
-        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 24] = [
+        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 25] = [
             |node| Box::pin(async move { node.campaign_after_restart().await }),
             |node| Box::pin(async move { node.run_watchdog().await }),
             |node| {
@@ -71,6 +71,7 @@ impl Node {
             |node| Box::pin(async move { node.hand_over_while_suspect().await }),
             |node| Box::pin(async move { node.run_state_scans().await }),
             |node| Box::pin(async move { node.run_state_checks().await }),
+            |node| Box::pin(async move { node.store_refusals().await }),
             |node| Box::pin(async move { node.run_periodic_tasks().await }),
         ];
 
@@ -341,6 +342,7 @@ impl Node {
             && !self.watchdog().are_requests_stalled()
             && !self.shared.transferring.load(Ordering::Acquire)
             && !self.shared.stop.is_cancelled()
+            && !self.is_forked()
             && (core.is_single_voter() || !(just_started || self.defers_election(core)))
     }
 

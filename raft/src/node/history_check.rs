@@ -1,5 +1,5 @@
 //! The part of a state check that reads this node's log and snapshot. They are redundant, so their
-//! damage is repaired, and does not make the node suspect.
+//! damage is repaired, and does not make the node suspect. It also reads the other files of a start.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -14,8 +14,10 @@ use super::{
 };
 use crate::{
     data_dir::{database_dir, fault::is_damage},
+    identity,
     limits::{CHECK_DISK_FREE_BYTES, CHECK_STEP_BYTES, CHECK_UNPACED_BYTES_MAX},
     snapshot::{SnapshotDir, SnapshotScan},
+    state,
     state_check::Verdict,
 };
 
@@ -34,6 +36,10 @@ impl Node {
             return Err(format!("it failed to check its Raft log: {error}"));
         }
 
+        if let Err(error) = self.check_other_files(core).await {
+            return Err(format!("its next start would fail: {error}"));
+        }
+
         // A flush that runs out of space would stop the log's writes.
         let has_space = self
             .disk()
@@ -42,6 +48,20 @@ impl Node {
             tracing::warn!(%error, "failed to flush the Raft log after a state check");
         }
         Ok(())
+    }
+
+    /// Reads the other files that a start needs. They have no repair.
+    async fn check_other_files(&self, core: &Core) -> io::Result<()> {
+        let data_dir = self.shared.config.data_dir.clone();
+        let own = core.identity.clone();
+        let is_stored = self.shared.config.tls.certificate.is_none();
+        let key = is_stored.then(|| Arc::clone(&self.shared.key));
+
+        run_blocking(move || {
+            identity::verify_files(&data_dir, &own, key.as_deref()).map_err(io::Error::other)?;
+            state::check_current(&data_dir)
+        })
+        .await
     }
 
     async fn check_snapshot(&self, core: &Core, scan: &StateScan) -> io::Result<()> {

@@ -3,10 +3,12 @@
 
 use std::{io, sync::atomic::Ordering};
 
-use super::{Core, Node};
+use openraft::raft::AppendEntriesRequest;
+
+use super::{Core, Node, repair::run_blocking};
 use crate::{
-    history::History,
-    types::{LogId, Vote},
+    history::{History, contents, refusals},
+    types::{LogId, TypeConfig, Vote},
 };
 
 impl Core {
@@ -42,10 +44,33 @@ impl Node {
             return true;
         };
 
+        self.stop_forked(core, history.committed, found);
+        false
+    }
+
+    /// Stops the node if a leader has other entries under this node's log IDs. Returns whether the
+    /// node may go on following.
+    pub(super) async fn check_leader_contents(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+        prev_checksums: &[u32],
+    ) -> bool {
+        let Some(core) = self.core() else { return true };
+        let found = contents::find_difference(core.log.reader(), request, prev_checksums).await;
+
+        // Raft rejects a deposed leader, which must not stop its successor's followers.
+        match found.filter(|_| core.log.vote() <= Some(request.vote)) {
+            Some(id) => self.stop_forked(core, id, id),
+            None => return true,
+        }
+        false
+    }
+
+    fn stop_forked(&self, core: &Core, own: LogId, leaders: LogId) {
         self.shared.is_forked.store(true, Ordering::Release);
         tracing::error!(
-            committed = %history.committed,
-            leaders_entry = %found,
+            own_entry = %own,
+            leaders_entry = %leaders,
             "stopping: the leader's log contradicts an entry that this node has committed, as after \
              volumes were restored from snapshots. Keep this data directory, which may have the only \
              copy of acknowledged writes, and follow \
@@ -53,11 +78,38 @@ impl Node {
         );
 
         let log = core.log.clone();
-        self.stop_after(
-            core,
-            async move { log.mark_forked(history.committed).await },
-        );
-        false
+        self.stop_after(core, async move { log.mark_forked(own).await });
+    }
+
+    /// Returns the names of the members that have stopped because this node's log contradicts theirs.
+    pub fn refusing_members(&self) -> Vec<String> {
+        let Some(core) = self.core() else {
+            return Vec::new();
+        };
+
+        let ids = self.shared.peers.progress().watch_refusals();
+        let ids = ids.borrow().clone();
+        refusals::names(&ids, core.state.membership().membership())
+    }
+
+    /// Stores each refusal that the transport reports.
+    pub(super) async fn store_refusals(&self) {
+        let mut changes = self.shared.peers.progress().watch_refusals();
+
+        loop {
+            let ids = changes.borrow_and_update().clone();
+            for id in ids {
+                let data_dir = self.shared.config.data_dir.clone();
+                if let Err(error) = run_blocking(move || Ok(refusals::store(&data_dir, id)?)).await
+                {
+                    tracing::error!(%error, "failed to store that a member refused this node's log");
+                }
+            }
+
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
     }
 
     /// Returns whether a leader has contradicted this node, which is about to stop.

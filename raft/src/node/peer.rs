@@ -3,7 +3,7 @@
 use std::{path::Path, sync::atomic::Ordering};
 
 use bytes::Bytes;
-use openraft::Raft;
+use openraft::{Raft, raft::AppendEntriesRequest};
 use tenure_platform::limit;
 use tenure_proto::internal as wire;
 use tonic::Status;
@@ -77,6 +77,14 @@ impl PeerHandler for Node {
 
     fn accepts_history(&self, leader: Vote, ids: &mut dyn Iterator<Item = LogId>) -> bool {
         self.check_leader_history(leader, ids)
+    }
+
+    async fn accepts_contents(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+        prev_checksums: &[u32],
+    ) -> bool {
+        self.check_leader_contents(request, prev_checksums).await
     }
 
     async fn read_index(

@@ -24,6 +24,7 @@ use crate::{
     clock::ClusterClock,
     data_dir::{completeness, files, permissions, vault_data},
     fence,
+    history::refusals,
     identity::{NodeIdentity, NodeKey},
     log::LogStore,
     network::NetworkFactory,
@@ -120,6 +121,14 @@ impl Node {
             what: "failed to read whether this node was removed".to_owned(),
             source,
         })?;
+        let refusals = refusals::load(&config.data_dir).map_err(|source| StartError::Io {
+            what: "failed to read which members refused this node's log".to_owned(),
+            source,
+        })?;
+        for member in refusals {
+            peers.progress().record_refusal(member);
+        }
+
         let lifecycle = if is_removed {
             Lifecycle::Removed
         } else {
@@ -220,6 +229,10 @@ impl Node {
             log.tolerate_damage_up_to(state.watch_applied());
             state.set_cache_size(shared.config.cache_bytes);
             state.checks().skip_rounds_up_to(log.last_index());
+            shared
+                .peers
+                .progress()
+                .await_comparison_up_to(log.last_index());
 
             shared.peers.set_cluster_id(cluster_id);
             let config = raft_config(shared.config.timing)
@@ -238,7 +251,7 @@ impl Node {
             let raft = Raft::new(
                 identity.node_id,
                 config,
-                NetworkFactory::new(shared.peers.clone(), shared.config.timing),
+                NetworkFactory::new(shared.peers.clone(), shared.config.timing, log.reader()),
                 log.clone(),
                 StateMachine::new(state.clone()),
             )

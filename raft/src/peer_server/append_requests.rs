@@ -48,7 +48,7 @@ impl AppendRequests {
         &mut self,
         failure: &oneshot::Sender<Status>,
     ) -> Result<Option<AppendEntriesRequest<TypeConfig>>, Status> {
-        let Some(message) = self.inbound.message().await? else {
+        let Some(mut message) = self.inbound.message().await? else {
             return Ok(None);
         };
 
@@ -63,6 +63,7 @@ impl AppendRequests {
         }
 
         self.caller.check()?;
+        let checksums = std::mem::take(&mut message.prev_checksums);
         let rpc = wire::append_request_from_proto(message).map_err(codec_error_status)?;
         self.caller.check_owns_vote(&rpc.vote)?;
         if !rpc.vote.committed {
@@ -70,6 +71,10 @@ impl AppendRequests {
         }
 
         self.check_history(&rpc)?;
+        if self.repeats_entries(&rpc) || !checksums.is_empty() {
+            let is_accepted = self.handler.accepts_contents(&rpc, &checksums).await;
+            is_accepted.then_some(()).ok_or_else(contradiction_status)?;
+        }
 
         self.caller.record_leader_contact();
         self.caller.record_leader_term(&rpc.vote);
@@ -78,6 +83,11 @@ impl AppendRequests {
         }
 
         Ok(Some(rpc))
+    }
+
+    fn repeats_entries(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let first = rpc.entries.first().map(|entry| entry.log_id.index());
+        first.is_some_and(|first| first <= self.handler.follower_state().last_log_index)
     }
 
     fn check_history(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> Result<(), Status> {

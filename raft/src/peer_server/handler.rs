@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use openraft::Raft;
+use openraft::{Raft, raft::AppendEntriesRequest};
 use tenure_admission::ClientNetwork;
 use tenure_proto::internal::{
     ChallengeResponse, CommittedRemoval, FenceRequest, FollowerState, HandOverRequest,
@@ -73,6 +73,14 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Returns whether the log `ids` in a leader's request agree with this node's committed entries.
     /// If they do not, the node stops.
     fn accepts_history(&self, leader: Vote, ids: &mut dyn Iterator<Item = LogId>) -> bool;
+    /// Like [`Self::accepts_history`], for the contents of the entries whose IDs this node has too.
+    async fn accepts_contents(
+        &self,
+        _request: &AppendEntriesRequest<TypeConfig>,
+        _prev_checksums: &[u32],
+    ) -> bool {
+        true
+    }
     /// Returns a quorum-confirmed index that covers every write acknowledged before member `from`
     /// looked up its durable `vote`, or without a vote, before this call.
     async fn read_index(

@@ -19,6 +19,7 @@ use crate::{
 };
 
 pub use self::handler::{PeerHandler, PeerIdentity, PeerKey, RaftHandle};
+pub(crate) use self::raft_service::is_contradiction;
 pub(crate) use self::{
     guard::{attached_fence, committed_removal, reports_removal},
     handler::PeerCaller,

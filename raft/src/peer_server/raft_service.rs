@@ -12,7 +12,7 @@ use tenure_proto::internal::{
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     raft_service_server::RaftService,
 };
-use tonic::{Extensions, Request, Response, Status, Streaming, metadata::MetadataValue};
+use tonic::{Code, Extensions, Request, Response, Status, Streaming, metadata::MetadataValue};
 
 use super::{
     HEARTBEAT_HEADER, PeerHandler, PeerIdentity, PeerKey, RaftHandle,
@@ -27,6 +27,9 @@ use crate::{
     raft_state,
     types::{NodeId, TypeConfig, Vote},
 };
+
+/// Part of the protocol: a leader recognizes the status by this message.
+const CONTRADICTION: &str = "the leader's log conflicts with entries committed on this node";
 
 pub(super) struct Service {
     handler: Arc<dyn PeerHandler>,
@@ -131,7 +134,12 @@ pub(super) fn codec_error_status(error: CodecError) -> Status {
 
 /// Returns the status for a leader whose log contradicts this node's.
 pub(super) fn contradiction_status() -> Status {
-    Status::failed_precondition("the leader's log conflicts with entries committed on this node")
+    Status::failed_precondition(CONTRADICTION)
+}
+
+/// Returns whether a follower has responded with [`contradiction_status`].
+pub(crate) fn is_contradiction(status: &Status) -> bool {
+    status.code() == Code::FailedPrecondition && status.message() == CONTRADICTION
 }
 
 /// Returns the status for a stopped Raft instance.
@@ -220,12 +228,17 @@ impl RaftService for Service {
         };
 
         let handler = Arc::clone(&self.handler);
-        let responses = results.map(move |result| match result {
-            Ok(result) => Ok(AppendResponse {
+        let peers = self.peers.clone();
+        let responses = results.map(move |result| {
+            let result = result.map_err(raft_stopped_status)?;
+            if let Ok(Some(matched)) = result {
+                peers.progress().record_compared(matched.index());
+            }
+
+            Ok(AppendResponse {
                 follower: Some(handler.follower_state()),
                 ..wire::append_response_to_proto(&result)
-            }),
-            Err(fatal) => Err(raft_stopped_status(fatal)),
+            })
         });
         // Send the error after the responses to all accepted requests.
         let reason = stream::once(failed).filter_map(async |status| status.ok().map(Err));

@@ -7,6 +7,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
     sync::{
         Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
         atomic::{AtomicU64, Ordering},
@@ -58,6 +59,10 @@ pub(crate) struct Progress {
     leader_contact: Mutex<Option<(NodeId, Instant)>>,
     /// The highest term of a heartbeat or append since this process started, or 0.
     leader_term: AtomicU64,
+    /// The indexes of the entries that this node had at its start, and that no leader has matched yet.
+    uncompared: watch::Sender<Range<u64>>,
+    /// The members that have stopped because this node's log contradicts theirs.
+    refusals: watch::Sender<BTreeSet<NodeId>>,
     overdue_purge: AtomicU64,
     /// The last entry that was found to be unreadable, plus one.
     unreadable_end: AtomicU64,
@@ -115,6 +120,41 @@ impl Progress {
     /// Returns the highest term in which a leader has reached this process.
     pub fn leader_term(&self) -> Option<u64> {
         Some(self.leader_term.load(Ordering::Acquire)).filter(|term| *term > 0)
+    }
+
+    /// Records the end of the log with which this node starts.
+    pub fn await_comparison_up_to(&self, last_index: u64) {
+        self.uncompared.send_replace(0..last_index + 1);
+    }
+
+    /// Records that this node's log is the leader's up to `index`.
+    pub fn record_compared(&self, index: u64) {
+        self.uncompared.send_if_modified(|uncompared| {
+            let is_news = !uncompared.is_empty() && index >= uncompared.start;
+            if is_news {
+                uncompared.start = index.saturating_add(1);
+            }
+            is_news
+        });
+    }
+
+    /// Resolves once none of the entries up to `index` can belong to another history.
+    pub async fn compared_up_to(&self, index: u64) {
+        let is_compared =
+            |uncompared: &Range<u64>| uncompared.is_empty() || index < uncompared.start;
+
+        if !is_compared(&self.uncompared.borrow()) {
+            // This cannot fail while `self` holds the sender.
+            let _ = self.uncompared.subscribe().wait_for(is_compared).await;
+        }
+    }
+
+    pub fn record_refusal(&self, member: NodeId) {
+        self.refusals.send_if_modified(|ids| ids.insert(member));
+    }
+
+    pub fn watch_refusals(&self) -> watch::Receiver<BTreeSet<NodeId>> {
+        self.refusals.subscribe()
     }
 
     /// Returns the time since the last heartbeat or append from `leader`, or `None` if the last one

@@ -71,7 +71,13 @@ impl ReadConfirmer {
         let leader = self.raft.server_metrics().borrow_watched().current_leader;
         match leader {
             None => Err(ReadError::NoLeader),
-            Some(id) if id == *self.raft.node_id() => self.confirm_as_leader(consistency).await,
+            Some(id) if id == *self.raft.node_id() => {
+                let point = self.confirm_as_leader(consistency).await?;
+
+                // A quorum has accepted this node's history.
+                self.peers.progress().record_compared(u64::MAX);
+                Ok(point)
+            }
             Some(id) => self.request_read_index(id, client).await,
         }
     }

@@ -125,6 +125,11 @@ pub(crate) fn open_stored(data_dir: &Path) -> Result<Option<DB>, StateError> {
     Ok(db.get(keys::APPLIED)?.map(|_| db))
 }
 
+/// Fails if the file that names the current generation is missing or damaged. Blocks.
+pub(crate) fn check_current(data_dir: &Path) -> Result<(), StateError> {
+    stored_generation(&data_dir.join(STATE_DIR)).map(drop)
+}
+
 fn missing(path: &Path) -> StateError {
     Fault::MissingFile(format!("{} is missing", path.display())).into()
 }

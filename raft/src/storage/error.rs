@@ -54,6 +54,12 @@ pub enum Refusal {
         /// The space in question.
         space: Space,
     },
+    /// The state's cluster ID is not the node's.
+    #[error(
+        "the state belongs to another cluster than the file `node` names. That file is damaged, or \
+         the directory mixes the files of two nodes. {REJOIN}. {OR_RESTORE}"
+    )]
+    OtherCluster,
     /// Neither the state nor the snapshot reaches the log's purge point, given here.
     #[error(
         "the Raft log was purged up to index {0}, but the state and its intact Raft snapshot end \

@@ -19,6 +19,8 @@ const STORAGE_READ_ERROR: &str = "storage_read_error";
 const STORAGE_REPAIRED: &str = "storage_repaired";
 /// Problem kind: this node's state differs from the majority's.
 const STATE_DIVERGED: &str = "state_diverged";
+/// Problem kind: members have stopped because this node's log contradicts theirs.
+const HISTORY_CONFLICT: &str = "history_conflict";
 /// Problem kind: the last state check found damage or a difference.
 const STATE_CHECK_FAILED: &str = "state_check_failed";
 /// Problem kind: no recent state check had a result from every member.
@@ -78,6 +80,7 @@ impl IntegrityCheck {
             (STORAGE_READ_ERROR, describe_read_errors(node)),
             (STORAGE_REPAIRED, describe_repair(node)),
             (STATE_DIVERGED, describe_divergence(node)),
+            (HISTORY_CONFLICT, describe_conflict(node)),
             (STATE_CHECK_FAILED, reported.and_then(describe_failure)),
             (STATE_CHECK_OVERDUE, self.describe_delay(node, reported)),
         ] {
@@ -155,6 +158,19 @@ fn describe_repair(node: &Node) -> Option<String> {
             "This node found damage in its {part}, and repaired it from its other data. Its disk may \
              be failing. Check the disk, and then run `tenure operator raft verify` to clear this \
              problem. See docs/operations/damaged-nodes.md."
+        )
+    })
+}
+
+fn describe_conflict(node: &Node) -> Option<String> {
+    let members = node.refusing_members();
+
+    (!members.is_empty()).then(|| {
+        format!(
+            "These members have stopped because this node's log contradicts theirs: {}. Each side has \
+             acknowledged writes that the other lacks. Keep every data directory, and follow \
+             docs/operations/damaged-nodes.md#the-leader-contradicts-a-node.",
+            members.join(", ")
         )
     })
 }

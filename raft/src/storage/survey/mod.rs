@@ -16,10 +16,11 @@ pub(super) use self::{
     log::LogSurvey,
     state::{Snapshots, StoredState},
 };
-use super::{OpenError, error::Space, run_blocking};
+use super::{OpenError, Refusal, error::Space, run_blocking};
 use crate::{
     data_dir::{database_dir, fault::Fault, files, layout::LOG_DIR},
     log::StoredLog,
+    state::StateError,
     types::{LogId, Membership, NodeId},
 };
 
@@ -132,7 +133,10 @@ impl Surveyed {
         cluster_id: [u8; 16],
         depth: Depth,
     ) -> Result<Self, OpenError> {
-        let (state, state_health) = state::read(&data_dir, &cluster_id, depth)?;
+        let (state, state_health) = match state::read(&data_dir, &cluster_id, depth) {
+            Err(StateError::OtherCluster) => return Err(Refusal::OtherCluster.into()),
+            read => read?,
+        };
         let snapshots = Snapshots::read(&data_dir, &cluster_id, depth)?;
 
         let last = |copy: &Option<StoredState>| copy.as_ref().and_then(|copy| copy.last);

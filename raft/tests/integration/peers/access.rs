@@ -458,7 +458,7 @@ async fn undelivered_pre_vote_is_an_error() {
     };
     drop(closed);
     trust_each_other(&[&a, &b]);
-    let mut factory = a.network();
+    let mut factory = a.network().await;
     let option = RPCOption::new(time_limit(Duration::from_secs(2)));
     let vote = VoteRequest::new(Vote::new(1, 1), None);
     let mut unreachable = factory.new_client(9, &gone).await;

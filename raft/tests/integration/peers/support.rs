@@ -284,7 +284,7 @@ impl TestNode {
         let raft = Raft::new(
             self.id,
             raft_config(timing).unwrap(),
-            NetworkFactory::new(self.peers.clone(), timing),
+            NetworkFactory::new(self.peers.clone(), timing, log.reader()),
             log.clone(),
             StateMachine::new(state.clone()),
         )
@@ -297,8 +297,16 @@ impl TestNode {
     }
 
     /// Returns a factory of this node's Raft clients.
-    pub fn network(&self) -> NetworkFactory {
-        NetworkFactory::new(self.peers.clone(), PATIENT)
+    pub async fn network(&self) -> NetworkFactory {
+        self.network_with(PATIENT).await
+    }
+
+    /// The clients have an empty log of their own.
+    pub async fn network_with(&self, timing: Timing) -> NetworkFactory {
+        let dir = self.handler.dir.path().join("clients");
+        let opened = storage::open(&dir, CLUSTER, Arc::new(NoObserver)).await;
+
+        NetworkFactory::new(self.peers.clone(), timing, opened.unwrap().log.reader())
     }
 
     pub async fn stop(mut self) {

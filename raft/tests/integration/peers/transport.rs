@@ -11,7 +11,6 @@ use openraft::{
 };
 use tenure_proto::internal::{AppendRequest, PeerStatusRequest};
 use tenure_raft::{
-    network::NetworkFactory,
     options::Timing,
     tls::{OperatorCertificate, PeerTlsOptions},
     types::{Member, TypeConfig, Vote},
@@ -44,7 +43,7 @@ async fn append_stream_yields_one_response_per_request() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
-    let mut factory = a.network();
+    let mut factory = a.network().await;
     let mut network = factory.new_client(2, &b.member()).await;
     let requests = stream::iter((0..100).map(|_| heartbeat()));
     let responses = network.stream_append(requests, option()).await.unwrap();
@@ -65,7 +64,7 @@ async fn heartbeats_share_a_stream_until_the_disk_stalls() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
-    let mut factory = a.network();
+    let mut factory = a.network().await;
     let mut network = factory.new_heartbeat_client(2, &b.member()).await;
     let mut send = async || {
         let responses = network.stream_append(stream::iter([heartbeat()]), option());
@@ -93,7 +92,7 @@ async fn idle_append_stream_stays_open_until_its_input_ends() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
-    let mut factory = NetworkFactory::new(a.peers.clone(), Timing::default());
+    let mut factory = a.network_with(Timing::default()).await;
     let mut network = factory.new_client(2, &b.member()).await;
     let (input, later) = mpsc::channel(1);
     let requests = stream::iter([heartbeat()]).chain(ReceiverStream::new(later));
@@ -121,7 +120,7 @@ async fn unresponsive_peer_times_out() {
         public_key: a.key.public_key(),
         ..Default::default()
     };
-    let mut factory = NetworkFactory::new(a.peers.clone(), Timing::default());
+    let mut factory = a.network_with(Timing::default()).await;
     let mut network = factory.new_heartbeat_client(2, &member).await;
     let outcome = network.stream_append(stream::iter([heartbeat()]), option());
     let error = with_timeout("the timeout", outcome).await.err().unwrap();
@@ -135,7 +134,7 @@ async fn dead_peer_is_unreachable_before_the_deadline() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
-    let mut factory = a.network();
+    let mut factory = a.network().await;
     let node = b.member();
     let mut network = factory.new_client(2, &node).await;
     let requests = stream::iter([heartbeat()]).chain(stream::pending());
@@ -214,7 +213,11 @@ async fn only_a_transfer_by_the_current_leader_overrides_its_lease() {
     let raft = voter.start_raft_with(PATIENT).await;
     trust_each_other(&[&candidate, &voter]);
     raft.append_entries(heartbeat()).await.unwrap().unwrap();
-    let mut network = candidate.network().new_client(3, &voter.member()).await;
+    let mut network = candidate
+        .network()
+        .await
+        .new_client(3, &voter.member())
+        .await;
 
     for (term, leadership_transfer_from, is_granted) in [
         (2, None, false),

@@ -243,6 +243,29 @@ fn a_check_replaces_a_damaged_snapshot() {
 }
 
 #[test]
+fn a_check_finds_the_other_files_on_which_a_start_would_fail() {
+    run(async |scenario| {
+        let cluster = cluster_with_whole_log(scenario, 1).await?;
+
+        for (name, expected) in [
+            ("identity.key", "identity.key is damaged"),
+            ("identity.crt", "Delete that file"),
+            ("node", "node is damaged"),
+            ("state/CURRENT", "state/gen-3 is missing"),
+        ] {
+            let path = cluster.node(VICTIM)?.data.join(name);
+            let offset = if name.starts_with("identity") { 1 } else { 4 };
+
+            flip(&path, offset, 1)?;
+            expect_verdict(&cluster, VICTIM, 1, expected).await?;
+            flip(&path, offset, 1)?;
+        }
+
+        expect_verdict(&cluster, VICTIM, 0, "Success").await
+    });
+}
+
+#[test]
 fn a_single_node_with_a_short_log_is_recovered() {
     run(async |scenario| {
         let mut cluster = cluster_with_whole_log(scenario, 1).await?;

@@ -123,7 +123,7 @@ impl Process {
             return Ok(());
         }
 
-        let mark = Marker::read(&data.join(files::MARKER))?;
+        let mark = Marker::read(&data.join(files::MARKER)).map_err(std::io::Error::other)?;
         let marked_index = mark.last.map_or(0, |last| last.index());
         let marked_term = mark.vote.map_or(0, |vote| vote.leader_id.term);
         if marked_index < index || marked_term < term {

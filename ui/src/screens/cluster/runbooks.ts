@@ -70,6 +70,12 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "Run tenure operator raft verify -status to see which tables differ.",
     "Keep the node's data directory: a majority is not proof. Then replace the node.",
   ),
+  history_conflict: runbook(
+    "Members stopped because their history differs",
+    "operations/damaged-nodes.md#the-leader-contradicts-a-node",
+    "Keep every data directory: each side has acknowledged writes that the other lacks.",
+    "If the cluster has a quorum, replace the stopped members. Otherwise choose a history before you recover.",
+  ),
   state_check_failed: runbook(
     "The last state check failed",
     "operations/runbooks.md#tenurestatecheckfailed",

@@ -18,9 +18,15 @@ pub(crate) struct RecoverArgs {
     data_dir: PathBuf,
 
     /// Delete no expired leases or unknown database users until `tenure operator expiration
-    /// resume`. Always set for a non-voter, and for a fenced or removed server
+    /// resume`. Always set for a non-voter, for a fenced or removed server, and after a conflict of
+    /// histories
     #[arg(long)]
     hold_expiration: bool,
+
+    /// Recover this server although other members stopped because its log contradicts theirs. The
+    /// writes that only they have are lost
+    #[arg(long)]
+    keep_this_history: bool,
 
     /// Skip the confirmation prompt
     #[arg(long)]

@@ -51,8 +51,14 @@ const SUSPECT_WARNING: &str = "\
 ";
 
 const FORKED_WARNING: &str = "\
-- This server STOPPED because its leader contradicted it. That cluster may still be running, with
-  other writes, and this server will not be able to fence it. Isolate it as for a drill.
+- This server STOPPED because its leader contradicted it. That leader may still be running, with
+  other writes, and this server will not be able to fence it. Stop the leader's side first, or isolate
+  this server as for a drill.
+";
+
+const REFUSED_WARNING: &str = "\
+- Other members STOPPED because this server's log contradicts theirs. The writes that only they have
+  will be LOST, including revocations, whatever their term and index are.
 ";
 
 const LOST_ENTRIES_WARNINGS: &str = "\
@@ -74,6 +80,11 @@ pub(crate) async fn run(args: RecoverArgs, context: &mut Context<'_>) -> Result<
     }
 
     context.console.line(&describe(&survivor))?;
+    if args.keep_this_history {
+        survivor.choose_history();
+    }
+    survivor.check_history().map_err(|e| failed(&e))?;
+
     if !args.yes && !is_confirmed(survivor.name()).await? {
         return Err(Failure::local("Nothing was changed."));
     }
@@ -131,6 +142,7 @@ fn describe(survivor: &SurvivingNode) -> String {
         (survivor.is_fenced(), FENCED_WARNING),
         (survivor.is_removed(), REMOVED_WARNING),
         (survivor.is_forked(), FORKED_WARNING),
+        (!survivor.refused_by().is_empty(), REFUSED_WARNING),
         (survivor.is_suspect(), SUSPECT_WARNING),
     ]
     .into_iter()

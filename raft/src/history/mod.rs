@@ -1,8 +1,12 @@
-//! Compares a leader's log IDs with this node's committed history.
+//! Compares a leader's log IDs with this node's committed history. [`contents`] compares the entries
+//! whose IDs are equal.
 //!
 //! Raft guarantees that a leader has every committed entry, so openraft skips this comparison in
 //! release builds. The guarantee fails when members lose entries, as when their volumes are restored
 //! from snapshots. A node that went on would silently skip the leader's entries.
+
+pub(crate) mod contents;
+pub(crate) mod refusals;
 
 use crate::types::{LogId, Vote};
 
