@@ -266,7 +266,8 @@ impl Reads {
         deadline: Instant,
     ) -> Result<ReadPoint, ReadError> {
         let point = batcher.wait(deadline).await?;
-        let compared = self.confirmer.peers.progress().compared_up_to(point.index);
+        let served = point.index.max(self.state.applied().index);
+        let compared = self.confirmer.peers.progress().compared_up_to(served);
 
         let compared = timeout_at(deadline, compared).await;
         compared.map(|()| point).map_err(|_| ReadError::Expired)

@@ -232,6 +232,11 @@ impl SurvivingNode {
         self.storage.rebuilds_state()
     }
 
+    /// Returns the index up to which that state had writes, if the rebuild loses some.
+    pub fn lost_state_index(&self) -> Option<u64> {
+        self.storage.lost_state_end().map(|id| id.index())
+    }
+
     /// Returns what the recovery loses, if no start accepts the node's log.
     pub fn log_fault(&self) -> Option<LogFault> {
         self.storage.log_fault().cloned()

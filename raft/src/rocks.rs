@@ -11,10 +11,7 @@ use rocksdb::{
 use tenure_platform::is_simulated;
 
 use crate::{
-    data_dir::{
-        damage::{check_record_types, invalidate_record_types},
-        files,
-    },
+    data_dir::{damage::check_record_types, files},
     types::Entry,
 };
 
@@ -156,21 +153,14 @@ pub(crate) fn open_damaged(dir: &Path) -> io::Result<DB> {
     open_for_reading(dir, &options)
 }
 
-/// Replaces the manifest of a closed log with one that lists all readable files. It deletes the others,
-/// so `dir` must be a copy.
+/// Replaces the manifest of a closed log with one that lists all readable tables, and the readable
+/// records of its write-ahead files. It removes the rest, so `dir` must be a copy.
 pub(crate) fn rebuild_log_manifest(dir: &Path) -> io::Result<()> {
     files::remove_file_if_exists(&dir.join("CURRENT"))?;
-    invalidate_record_types(dir)?;
 
     let mut options = log_options().map_err(io::Error::other)?;
     options.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
-    DB::repair(&options, dir).map_err(io::Error::other)?;
-
-    // RocksDB moves the files that it has replaced there.
-    match fs_err::remove_dir_all(dir.join("lost")) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
+    DB::repair(&options, dir).map_err(io::Error::other)
 }
 
 /// Opens a database read-only. With the options of a start, this fails wherever that would.

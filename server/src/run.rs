@@ -163,13 +163,10 @@ async fn run_server(
     control: Control,
     raft_runtime: Handle,
 ) -> Result<(), RunError> {
-    let server = Components::start(&config, applier.clone(), metrics, raft_runtime).await?;
-    if matches!(mode, Mode::Dev(_))
-        && let Err(error) = dev::check_uninitialized(&server.instance, &config)
-    {
-        server.instance.state.node.shutdown().await;
-        return Err(error);
+    if matches!(mode, Mode::Dev(_)) {
+        dev::check_uninitialized(&config)?;
     }
+    let server = Components::start(&config, applier.clone(), metrics, raft_runtime).await?;
 
     // From here on, a signal triggers a graceful shutdown.
     let control = control.install_handlers()?;

@@ -1,7 +1,7 @@
 //! Recognizes and removes the directories that hold a RocksDB database. Operators put backups and
 //! logs on the same volume, so this must never delete a name that Tenure does not generate.
 
-use std::{io, path::Path};
+use std::{collections::BTreeSet, io, path::Path};
 
 use fs_err as fs;
 
@@ -122,11 +122,14 @@ pub(crate) fn remove_files_except(dir: &Path, kept: &str) -> io::Result<()> {
         .try_for_each(|name| files::remove_file_if_exists(&dir.join(name)))
 }
 
-/// Copies a database's files into the new directory `to`. Table files are linked if possible.
-pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
+/// Copies those of a database's files that are `wanted` into `to`. Table files are linked if possible.
+pub(crate) fn copy(from: &Path, to: &Path, wanted: fn(&str) -> bool) -> io::Result<()> {
     files::create_private_dir(to)?;
 
-    for name in files::names_in(from)? {
+    for name in files::names_in(from)?
+        .into_iter()
+        .filter(|name| wanted(name))
+    {
         if is_table(&name) {
             files::link_or_copy(&from.join(&name), &to.join(&name))?;
         } else if is_database_file(&name) && name != "LOCK" {
@@ -174,10 +177,14 @@ pub(crate) fn is_table(name: &str) -> bool {
 
 /// Returns the number of an SST file. A later file has a higher one.
 pub(crate) fn table_number(name: &str) -> Option<u64> {
-    name.strip_suffix(".sst")
-        .filter(|_| is_table(name))?
-        .parse()
-        .ok()
+    let number = name.strip_suffix(".sst").filter(|_| is_table(name))?;
+    number.parse().ok()
+}
+
+/// Returns the numbers of the SST files in `dir`.
+pub(crate) fn table_numbers(dir: &Path) -> io::Result<BTreeSet<u64>> {
+    let names = files::names_in(dir)?;
+    Ok(names.iter().filter_map(|name| table_number(name)).collect())
 }
 
 pub(crate) fn is_write_ahead_file(name: &str) -> bool {

@@ -37,6 +37,9 @@ pub enum Loss {
         /// Term in the log.
         found: u64,
     },
+    /// Without a sound manifest, an unreadable table file may have held any change.
+    #[error("the Raft log's manifest is damaged, and so is one of its table files")]
+    Table,
     /// The marker at this path has this problem.
     #[error("the log marker {} is {}, so the Raft log cannot be verified", .0.display(), .1)]
     Marker(PathBuf, &'static str),

@@ -8,10 +8,7 @@ use tokio::sync::watch;
 
 use super::{Inner, LogError, LogStore, StoredLog, sync::Job};
 use crate::{
-    data_dir::{
-        damage::Damage,
-        fault::{Fault, is_damage},
-    },
+    data_dir::{damage::Damage, fault::is_damage},
     rocks,
     state::AppliedInfo,
 };
@@ -130,13 +127,8 @@ fn find_damage(data_dir: &Path) -> Result<Option<String>, LogError> {
         return Ok(Some(damage.to_owned()));
     }
 
-    let fault = match log
-        .fault
-        .clone()
-        .map_or_else(|| log.verify(), |fault| Err(fault.into()))
-    {
-        Ok(()) => return Ok(None),
-        Err(error) => Fault::find(&error).ok_or(error)?,
-    };
-    Ok(Some(fault.to_string()))
+    match log.verify() {
+        Err(error) if is_damage(&error) => Ok(Some(error.to_string())),
+        verified => Ok(verified.map(|()| None)?),
+    }
 }

@@ -23,7 +23,6 @@ use crate::{
     data_dir::{
         damage, database_dir,
         fault::{Fault, is_damage},
-        files,
         layout::{DAMAGED_LOG_DIR, LOG_DIR, MARKER_FILE},
     },
     rocks, snapshot,
@@ -56,7 +55,7 @@ pub(crate) struct StoredLog {
     /// The fault that would fail [`super::LogStore::open`].
     pub fault: Option<Fault>,
     /// The files that `inner` reads, if they are not the log's own.
-    copy: Option<ReindexedCopy>,
+    _copy: Option<ReindexedCopy>,
 }
 
 /// A temporary copy of a log, whose manifest RocksDB has rebuilt from the other files.
@@ -84,15 +83,41 @@ impl StoredLog {
         }
 
         let copy = ReindexedCopy(snapshot::unused_path(&log_dir, REINDEXED_PREFIX));
-        let indexed = database_dir::copy(&path, &copy.0);
-        match indexed.and_then(|()| rocks::rebuild_log_manifest(&copy.0)) {
-            Err(error) if is_damage(&error) => return Ok(None),
-            indexed => indexed?,
+        match Self::open_copy(data_dir, &path, &copy.0) {
+            Err(error) if is_damage(&error) => Ok(None),
+            opened => Ok(Some(Self {
+                _copy: Some(copy),
+                ..opened?
+            })),
         }
+    }
 
-        let mut log = Self::open_database(data_dir, &copy.0)?;
-        log.copy = Some(copy);
-        Ok(Some(log))
+    /// RocksDB indexes what it can read. The rest may be a truncation, whose removed entries would then
+    /// pass for synced ones, so skipping anything counts as a loss.
+    fn open_copy(data_dir: &Path, path: &Path, copy: &Path) -> Result<Self, LogError> {
+        database_dir::copy(path, copy, database_dir::is_table)?;
+        let tables = database_dir::table_numbers(copy)?;
+        rocks::rebuild_log_manifest(copy)?;
+        let has_all_tables = database_dir::table_numbers(copy)? == tables;
+
+        database_dir::copy(path, copy, database_dir::is_write_ahead_file)?;
+        damage::invalidate_record_types(copy)?;
+        let log = Self::open_database(data_dir, copy)?;
+        let Some(loss) = log
+            .loss
+            .clone()
+            .or((!has_all_tables).then_some(Loss::Table))
+        else {
+            return Ok(log);
+        };
+
+        // A recovery can also use the records after a damaged one.
+        drop(log);
+        rocks::rebuild_log_manifest(copy)?;
+        Ok(Self {
+            loss: Some(loss),
+            ..Self::open_database(data_dir, copy)?
+        })
     }
 
     fn open_database(data_dir: &Path, path: &Path) -> Result<Self, LogError> {
@@ -101,7 +126,10 @@ impl StoredLog {
             Err(LogError::Lost(loss)) => (None, Some(loss)),
             Err(error) => return Err(error),
         };
-        let mark = slots.map(|slots| slots.mark).unwrap_or_default();
+        let mut mark = slots.unwrap_or_default().mark;
+        if mark.is_forked() {
+            mark.last = None;
+        }
 
         let mut db = None;
         let exists = fs_err::exists(path.join("CURRENT"))?;
@@ -121,8 +149,8 @@ impl StoredLog {
             Err(error) => fault = Some(Fault::find(&error).ok_or(error)?),
         }
 
-        // This also reads past a damaged write-ahead record. If that was a truncation, its entries
-        // reappear, so it is only for a log that cannot be read otherwise.
+        // This also reads past a damaged write-ahead record, for a recovery. If that was a truncation,
+        // its entries reappear.
         if exists && (db.is_none() || loss.is_some()) {
             db = match rocks::open_damaged(path) {
                 Err(error) if is_damage(&error) => None,
@@ -140,7 +168,7 @@ impl StoredLog {
             slots,
             loss,
             fault,
-            copy: None,
+            _copy: None,
         })
     }
 
@@ -176,21 +204,21 @@ impl StoredLog {
             .iter()
             .filter_map(|file| database_dir::table_number(file.name.trim_start_matches('/')))
             .collect();
-        let oldest = files::names_in(&path)?
-            .iter()
-            .filter_map(|name| database_dir::table_number(name))
-            .filter(|number| !listed.contains(number))
-            .min();
+        let stored = database_dir::table_numbers(&path)?;
 
-        Ok(match oldest {
+        Ok(match stored.difference(&listed).next() {
             None => UnlistedTables::None,
-            Some(oldest) if Some(&oldest) > listed.last() => UnlistedTables::AllNewer,
+            Some(oldest) if Some(oldest) > listed.last() => UnlistedTables::AllNewer,
             Some(_) => UnlistedTables::SomeOlder,
         })
     }
 
     /// Verifies every block, and that no entry is missing between the log's bounds. Blocks.
     pub fn verify(&self) -> io::Result<()> {
+        if let Some(fault) = &self.fault {
+            return Err(fault.clone().into());
+        }
+
         let bounds = self.reader().bounds();
         let indexes = bounds.purged.next_index()..bounds.last.next_index();
 
@@ -226,24 +254,21 @@ impl StoredLog {
         })
     }
 
-    /// Replaces the log with the `kept` entries. Blocks.
+    /// Replaces the log with the `kept` entries. The caller must hold the log's lock. Blocks.
     pub fn replace(&self, kept: Kept) -> io::Result<()> {
-        let _lock = open::lock_exclusively(&self.inner.data_dir.join(LOG_DIR))?;
         self.rewrite(kept, None, &[])
     }
 
-    /// Replaces the log with the `kept` entries, a vote for a new term, and that term's first
+    /// Like [`Self::replace`], and adds a vote for a new term, and that term's first
     /// `entries`. Keeps a copy of the old log. Blocks.
     pub fn restart(&self, kept: Kept, vote: Vote, entries: &[Entry]) -> io::Result<()> {
         let data_dir = &self.inner.data_dir;
         let log_dir = data_dir.join(LOG_DIR);
-        files::create_private_dir(&log_dir)?;
-        let _lock = open::lock_exclusively(&log_dir)?;
 
         let old = data_dir.join(DAMAGED_LOG_DIR);
         let old = old.join(vote.leader_id.term.to_string());
         database_dir::remove(&old)?;
-        database_dir::copy(&rewrite::database_path(&log_dir)?, &old)?;
+        database_dir::copy(&rewrite::database_path(&log_dir)?, &old, |_| true)?;
 
         self.rewrite(kept, Some(vote), entries)?;
 

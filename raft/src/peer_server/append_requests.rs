@@ -1,5 +1,5 @@
 //! Validates the requests of an append stream, and passes them on no faster than this node can
-//! apply them. Heartbeats must never wait here.
+//! apply them. Heartbeats must never wait for that, and only a stream's first one reads the log.
 
 use std::{sync::Arc, time::Duration};
 

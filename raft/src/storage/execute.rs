@@ -7,6 +7,7 @@ use std::{
 };
 
 use fs_err::File;
+use openraft::LogIdOptionExt;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine};
 use tenure_platform::reached;
 
@@ -18,7 +19,8 @@ use super::{
 };
 use crate::{
     data_dir::{
-        damage, database_dir, files,
+        damage::{self, Damage},
+        database_dir, files,
         layout::{LOG_DIR, MARKER_FILE},
         repair_record::RepairRecord,
     },
@@ -104,11 +106,17 @@ impl Accepted {
     }
 
     pub fn keeps_damaged_state(&self) -> bool {
-        self.plan.keeps_damaged_state
+        self.plan.keeps_damaged_state()
     }
 
     pub fn rebuilds_state(&self) -> bool {
         self.plan.sets_state_aside()
+    }
+
+    /// Returns the last entry of a damaged state that is rebuilt from a shorter log.
+    pub fn lost_state_end(&self) -> Option<LogId> {
+        let state = self.found.survey.state;
+        state.filter(|_| state.index() > self.plan.last.index())
     }
 
     /// Runs the plan of a recovery, and adds a vote for a new term and that term's first `entries`.
@@ -153,8 +161,9 @@ impl Accepted {
         observer: &Arc<dyn ApplyObserver>,
     ) -> Result<Option<State>, OpenError> {
         // Another start or recovery may have surveyed the directory too.
-        if !self.locks.is_empty() {
+        if !self.locks.is_empty() || self.plan.replaces_log() {
             let log_dir = self.found.data_dir.join(LOG_DIR);
+            files::create_private_dir(&log_dir)?;
             self.locks.push(log::lock_exclusively(&log_dir)?);
         }
 
@@ -220,6 +229,12 @@ fn change_files(found: &Surveyed, step: &Step) -> io::Result<()> {
             tracing::warn!("one of the two copies in the log marker is damaged; using the other");
             let mark = found.log.slots.unwrap_or_default().mark;
             Marker::create_with(&data_dir.join(MARKER_FILE), mark).map(drop)
+        }
+        Step::MarkLog(fault) => Damage::load(&data_dir.join(LOG_DIR)).map(|log| log.record(fault)),
+        Step::MarkState(fault, reason) => {
+            tracing::error!(%reason, "the damaged state cannot be rebuilt");
+            (found.state.iter())
+                .try_for_each(|state| Damage::load(&state.dir).map(|state| state.record(fault)))
         }
         Step::UnmarkState => (found.state.iter())
             .try_for_each(|state| files::remove_file_if_exists(&state.dir.join(damage::FILE))),

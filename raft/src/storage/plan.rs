@@ -38,6 +38,10 @@ pub(super) enum Step {
     Report(&'static str),
     /// Writes the marker's valid slot to both.
     RewriteMarker,
+    /// Records damage that has no repair now, so that the running node reports it.
+    MarkLog(Fault),
+    /// The same for the state, with the reason why it is not rebuilt.
+    MarkState(Fault, Refusal),
     /// Removes the record of damage from a state that has verified.
     UnmarkState,
     /// Moves the state and the damaged snapshots out of use.
@@ -74,8 +78,6 @@ pub(super) struct Plan {
     snapshot: Option<LogId>,
     /// The last entry in the state or the log.
     pub last: Option<LogId>,
-    /// Whether a damaged state stays in use.
-    pub keeps_damaged_state: bool,
 }
 
 /// Returns the plan for a directory.
@@ -124,9 +126,11 @@ fn plan_repairs(survey: &Survey) -> Result<Plan, Refusal> {
         plan.steps.push(Step::BuildSnapshot { verifies });
     }
 
-    if kept.is_some() && !log.is_sound() {
-        plan.steps.push(Step::Report("Raft log"));
-    }
+    plan.steps
+        .extend(log.health.fault().map(|fault| match kept {
+            Some(_) => Step::Report("Raft log"),
+            None => Step::MarkLog(fault.clone()),
+        }));
     plan.steps.extend(kept.map(Step::RewriteLog));
     plan.last = log.reach(applied);
     Ok(plan)
@@ -177,7 +181,10 @@ fn plan_state(survey: &Survey, is_rebuildable: bool) -> Result<Plan, Refusal> {
     match health {
         Health::Verified if survey.is_state_marked => plan.steps.push(Step::UnmarkState),
         Health::Unchecked | Health::Verified => {}
-        Health::Damaged(_) if plan.applied == survey.state => plan.keeps_damaged_state = true,
+        Health::Damaged(fault) if plan.applied == survey.state => {
+            let reason = refuse_state(survey, fault, is_rebuildable);
+            plan.steps.push(Step::MarkState(fault.clone(), reason));
+        }
         // The snapshot will replace the state.
         Health::Damaged(_) if plan.applied == survey.verified_snapshot => {}
         Health::Damaged(fault) | Health::Unusable(fault) => {
@@ -221,7 +228,7 @@ fn choose_base(survey: &Survey, plan: &Plan) -> Result<Option<Option<LogId>>, Re
     let log = &survey.log;
     let applied = plan.applied;
     let verified = survey.verified_snapshot;
-    let is_state_verified = survey.state_health != Health::Unchecked && !plan.keeps_damaged_state;
+    let is_state_verified = survey.state_health != Health::Unchecked && !plan.keeps_damaged_state();
 
     // The log can end before the state, or have other entries: a crash can undo a truncation.
     let leads_to_state = applied.is_none_or(|applied| {
@@ -241,7 +248,7 @@ fn choose_base(survey: &Survey, plan: &Plan) -> Result<Option<Option<LogId>>, Re
         (Health::Damaged(fault) | Health::Unusable(fault), _) => {
             Err(Refusal::LogDamaged(fault.clone()))
         }
-        (_, Some(fault)) if plan.keeps_damaged_state => {
+        (_, Some(fault)) if plan.keeps_damaged_state() => {
             let is_rebuildable = log.is_complete_after(verified);
             Err(refuse_state(survey, fault, is_rebuildable))
         }
@@ -308,6 +315,14 @@ fn was_only_member(survey: &Survey, last: Option<LogId>, own_id: NodeId) -> bool
 }
 
 impl Plan {
+    pub fn keeps_damaged_state(&self) -> bool {
+        (self.steps.iter()).any(|step| matches!(step, Step::MarkState(..)))
+    }
+
+    pub fn replaces_log(&self) -> bool {
+        self.restart.is_some() || matches!(self.steps.last(), Some(Step::RewriteLog(_)))
+    }
+
     pub fn sets_state_aside(&self) -> bool {
         self.steps.contains(&Step::SetStateAside)
     }

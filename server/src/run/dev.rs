@@ -6,6 +6,7 @@ use std::{path::Path, time::Duration};
 use tenure_core::types::{Secret, TokenId, limits::TOKEN_ID_CUSTOM_BYTES_MIN};
 use tenure_edge::listen::Deadline;
 use tenure_proto::v1;
+use tenure_raft::identity::NodeIdentity;
 use tokio::time::{Instant, sleep};
 use tonic::Request;
 
@@ -14,7 +15,6 @@ use crate::{
     config::{Config, ConfigSources, DevOptions},
     error::Error,
     ha::MONITOR_INTERVAL,
-    instance::Instance,
     pipeline::{AnyCall, CallOptions, Pipeline},
     seal::{InitPlan, Sealer},
 };
@@ -55,8 +55,9 @@ pub struct DevReady<'a> {
 
 /// Fails if the storage already belongs to a cluster. A development server cannot unseal it, because
 /// no unseal key is ever stored.
-pub(super) fn check_uninitialized(instance: &Instance, config: &Config) -> Result<(), RunError> {
-    if !instance.sealer.is_initialized() && !instance.state.node.has_joined() {
+pub(super) fn check_uninitialized(config: &Config) -> Result<(), RunError> {
+    // The start reports an unreadable identity.
+    if !matches!(NodeIdentity::load(&config.storage.path), Ok(Some(_))) {
         return Ok(());
     }
 

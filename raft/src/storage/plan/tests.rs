@@ -126,7 +126,8 @@ impl Disk {
 
     fn run(&mut self, step: &Step) {
         match step {
-            Step::Report(_) | Step::RewriteMarker | Step::UnmarkState => {}
+            Step::Report(_) | Step::RewriteMarker => {}
+            Step::MarkLog(_) | Step::MarkState(..) | Step::UnmarkState => {}
             Step::SetStateAside => {
                 self.state = (None, true);
                 self.run(&Step::DiscardDamagedSnapshots);
@@ -224,7 +225,7 @@ proptest! {
                 LogFault::UnknownLoss(first) => index >= *first,
                 LogFault::NoEntryLost => false,
             };
-            let is_in_damaged_state = plan.keeps_damaged_state && Some(index) <= survey.state.index();
+            let is_in_damaged_state = plan.keeps_damaged_state() && Some(index) <= survey.state.index();
             prop_assert!(is_named || is_in_damaged_state, "{index}: {plan:?}");
         }
 

@@ -76,14 +76,18 @@ pub(super) fn read(
     };
     let mut copied = LogSurvey::read(&copy, scan, Depth::Quick)?;
 
-    let extent = |log: &LogSurvey| {
+    let extent = |log: &LogSurvey, has_database: bool| {
+        let is_whole = has_database && log.loss.is_none() && log.is_complete_after(scan.applied);
         let reach = [scan.applied, scan.first].map(|base| log.reach(base).index());
-        (reach, log.loss.is_none())
+        (is_whole, reach)
     };
+    let own = extent(&survey, log.has_database());
+    let other = extent(&copied, copy.has_database());
+
     let is_copy_better = match unlisted {
         _ if survey.is_sound() => copied.is_sound() && !log.has_same_synced_entries(&copy)?,
-        UnlistedTables::SomeOlder => extent(&copied) > extent(&survey),
-        _ => extent(&copied) >= extent(&survey),
+        UnlistedTables::SomeOlder => other > own,
+        _ => other >= own,
     };
     if !is_copy_better {
         return Ok((log, survey));
@@ -122,7 +126,11 @@ impl LogSurvey {
     /// Reads up to the known end, and then for as long as entries follow.
     fn read_entries(&mut self, log: &StoredLog, scan: Scan) -> io::Result<()> {
         let last = log.reader().bounds().last;
-        let end = last.next_index().max(self.synced().next_index());
+        let mut end = last.next_index().max(self.synced().next_index());
+        if self.marker.is_none() || !self.is_sound() {
+            end = end.max(scan.applied.next_index());
+        }
+
         let applied = scan.applied.index().unwrap_or(0);
         let mut index = self.purged.next_index();
         index = index.max(scan.first.index().unwrap_or(0));

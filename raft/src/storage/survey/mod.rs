@@ -88,7 +88,8 @@ pub(super) struct Survey {
 impl Survey {
     /// Returns whether no fault was found.
     pub fn is_sound(&self) -> bool {
-        self.log.is_sound() && self.state_health.fault().is_none() && !self.has_damaged_snapshots
+        let is_state_sound = self.state_health.fault().is_none() && !self.is_state_marked;
+        is_state_sound && self.log.is_sound() && !self.has_damaged_snapshots
     }
 }
 

@@ -45,7 +45,7 @@ impl StoredState {
     }
 }
 
-/// Returns the state, unless it is empty or does not open. Verifies one that is marked as damaged.
+/// Returns the state, unless it is empty or does not open.
 pub(super) fn read(
     data_dir: &Path,
     cluster_id: &[u8; 16],
@@ -61,7 +61,7 @@ pub(super) fn read(
         };
 
         let state = StoredState::read(&db, cluster_id)?;
-        let health = if depth == Depth::Full || state.is_marked() {
+        let health = if depth == Depth::Full {
             Health::from_verification(damage::verify_checksums(&db))?
         } else {
             Health::Unchecked
@@ -106,8 +106,10 @@ impl Snapshots {
             match found.add(&dir, cluster_id, depth) {
                 Ok(()) => break,
                 Err(error) if is_damage(&error) => found.damaged.push(dir),
-                // A start warns about these, and ignores them.
-                Err(_) => {}
+                // Opening the state warns about these, and ignores them.
+                Err(StateError::OtherCluster | StateError::SnapshotMismatch) => {}
+                Err(_) if depth == Depth::Quick => {}
+                Err(error) => return Err(error.into()),
             }
         }
 

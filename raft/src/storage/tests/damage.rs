@@ -310,6 +310,30 @@ async fn a_recovery_rebuilds_a_state_that_does_not_open() {
 }
 
 #[tokio::test]
+async fn a_recovery_names_the_writes_that_only_a_damaged_state_had() {
+    let entries = large_history(&[1, 2, 3]);
+    let dir = Directory::new(entries[..=4].to_vec(), entries[..=6].to_vec()).await;
+    dir.flip_row("state", 5);
+
+    let survivor = SurvivingNode::open(dir.path()).await.unwrap();
+
+    assert_eq!(
+        (survivor.last_index(), survivor.lost_state_index()),
+        (4, Some(6))
+    );
+}
+
+#[tokio::test]
+async fn a_start_records_the_damage_that_it_cannot_repair() {
+    let dir = directory(&[1], 6).await;
+    dir.purge(log_id(1, 2)).await;
+    dir.flip_row("state", 5);
+    dir.flip_row("snapshots", 2);
+
+    assert!(dir.open().await.unwrap().state.is_damaged());
+}
+
+#[tokio::test]
 async fn a_state_without_its_current_file_keeps_its_tables() {
     let dir = directory(&[1], 6).await;
     dir.purge(log_id(1, 2)).await;
@@ -364,7 +388,7 @@ async fn a_lost_manifest_loses_no_entry() {
 }
 
 #[tokio::test]
-async fn a_start_reads_past_a_record_type_that_would_hang_rocksdb() {
+async fn a_recovery_reads_past_a_record_type_that_would_hang_rocksdb() {
     let dir = directory(&[1], 6).await;
     for (path, mut bytes) in contents(&dir.path().join("log")) {
         if path.extension() == Some("log".as_ref()) {
@@ -374,7 +398,9 @@ async fn a_start_reads_past_a_record_type_that_would_hang_rocksdb() {
         }
     }
 
-    dir.assert_has_all_rows().await;
+    let survivor = SurvivingNode::open(dir.path()).await.unwrap();
+
+    assert_eq!(survivor.log_fault(), Some(LogFault::NoEntryLost));
 }
 
 #[tokio::test]
@@ -423,6 +449,7 @@ async fn a_forked_node_opens_only_for_a_recovery() {
 
     let survivor = SurvivingNode::open(dir.path()).await.unwrap();
     assert!(survivor.is_forked() && !survivor.can_fence());
+    assert_eq!(survivor.log_fault(), Some(LogFault::NoEntryLost));
     survivor.make_sole_member(Vec::new()).await.unwrap();
 
     dir.assert_has_all_rows().await;

@@ -148,6 +148,36 @@ async fn a_hidden_table_does_not_bring_back_the_entries_that_it_replaced() {
     assert_eq!(dir.log_ids().await.unwrap(), ids(&entries));
 }
 
+/// A reader that skips damage misses the truncation, and finds the entries that it removed.
+#[tokio::test]
+async fn a_rebuilt_manifest_does_not_hide_a_damaged_truncation() {
+    let mut entries = history("111222");
+    entries[5].payload = EntryPayload::Normal(Command(vec![0; 40 << 10].into()));
+
+    let dir = Directory::new(history("111"), Vec::new()).await;
+    let mut log = LogStore::open_unchecked(dir.path()).unwrap();
+    log.blocking_append([command(1, 4), command(1, 5)])
+        .await
+        .unwrap();
+
+    let mut files = contents(&dir.path().join("log")).into_iter();
+    let (wal, before) = files
+        .rfind(|(path, _)| path.extension() == Some("log".as_ref()))
+        .unwrap();
+    log.truncate_after(Some(log_id(1, 3))).await.unwrap();
+    for entry in &entries[4..] {
+        log.blocking_append([entry.clone()]).await.unwrap();
+    }
+    log.close();
+
+    let mut bytes = fs::read(&wal).unwrap();
+    bytes[before.len() + 6] ^= 4;
+    fs::write(wal, bytes).unwrap();
+
+    dir.assert_start_changes_nothing("shorter than it was")
+        .await;
+}
+
 #[tokio::test]
 async fn the_remains_of_a_flush_are_not_damage() {
     let (dir, expected) = directory_with_two_tables().await;

@@ -123,6 +123,10 @@ fn describe(survivor: &SurvivingNode) -> String {
         let state = "damaged; it will be rebuilt from the Raft snapshot and the log";
         facts.push(("State".to_owned(), state.to_owned()));
     }
+    if let Some(last) = survivor.lost_state_index() {
+        let lost = format!("index {} to {last}", survivor.last_index() + 1);
+        facts.push(("Lost with the state".to_owned(), lost));
+    }
     if has_lost_its_log(survivor) {
         return format!("{}\n{}", key_values(&facts), describe_lost_log(survivor));
     }
