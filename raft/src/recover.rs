@@ -232,6 +232,11 @@ impl SurvivingNode {
         self.storage.rebuilds_state()
     }
 
+    /// Returns whether the state has files that it does not list, of which the recovery keeps a copy.
+    pub fn copies_state_aside(&self) -> bool {
+        self.storage.copies_state_aside()
+    }
+
     /// Returns the index up to which that state had writes, if the rebuild loses some.
     pub fn lost_state_index(&self) -> Option<u64> {
         self.storage.lost_state_end().map(|id| id.index())

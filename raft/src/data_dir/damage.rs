@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 
 pub(crate) use self::{
     ffi::{on_compaction_damage, verify_checksums},
-    records::{check_record_types, invalidate_record_types},
+    records::{check_record_types, invalidate_record_types, is_manifest_torn},
 };
 use crate::data_dir::files;
 

@@ -4,8 +4,34 @@
 use std::{collections::BTreeSet, io, path::Path};
 
 use fs_err as fs;
+use rocksdb::DB;
 
 use crate::data_dir::{damage, files};
+
+/// The table files that a database's manifest does not list, which opening it for writing deletes. A
+/// crash during a flush or a compaction leaves some, and so does damage to the manifest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum UnlistedTables {
+    None,
+    /// They may be the inputs of a finished compaction, which hold deleted rows.
+    SomeOlder,
+    AllNewer,
+}
+
+impl UnlistedTables {
+    pub fn find(db: &DB) -> io::Result<Self> {
+        let listed = db.live_files().map_err(io::Error::other)?;
+        let listed: BTreeSet<_> = (listed.iter())
+            .filter_map(|file| table_number(file.name.trim_start_matches('/')))
+            .collect();
+
+        Ok(match table_numbers(db.path())?.difference(&listed).next() {
+            None => Self::None,
+            Some(oldest) if Some(oldest) > listed.last() => Self::AllNewer,
+            Some(_) => Self::SomeOlder,
+        })
+    }
+}
 
 /// Returns the subdirectories of `parent` that Tenure created, and warns about its other entries,
 /// except `own_files`.
@@ -176,7 +202,7 @@ pub(crate) fn is_table(name: &str) -> bool {
 }
 
 /// Returns the number of an SST file. A later file has a higher one.
-pub(crate) fn table_number(name: &str) -> Option<u64> {
+fn table_number(name: &str) -> Option<u64> {
     let number = name.strip_suffix(".sst").filter(|_| is_table(name))?;
     number.parse().ok()
 }

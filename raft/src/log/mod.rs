@@ -55,7 +55,7 @@ use self::{
 };
 pub(crate) use self::{
     open::{lock_exclusively, lock_out_writers},
-    stored::{Kept, StoredLog, UnlistedTables},
+    stored::{Kept, StoredLog},
 };
 use crate::{
     codec,

@@ -2,7 +2,6 @@
 //! log with some of its entries. [`crate::storage`] decides whether losing the rest is safe.
 
 use std::{
-    collections::BTreeSet,
     io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -21,7 +20,8 @@ use super::{
 use crate::{
     codec,
     data_dir::{
-        damage, database_dir,
+        damage,
+        database_dir::{self, UnlistedTables},
         fault::{Fault, is_damage},
         layout::{DAMAGED_LOG_DIR, LOG_DIR, MARKER_FILE},
     },
@@ -34,15 +34,6 @@ use crate::{
 pub(crate) struct Kept {
     pub base: Option<LogId>,
     pub last: Option<LogId>,
-}
-
-/// How a log's unlisted table files compare with the listed ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum UnlistedTables {
-    None,
-    /// They may be the inputs of a finished compaction, which hold deleted entries.
-    SomeOlder,
-    AllNewer,
 }
 
 /// A log that is open for reading only. A missing one is empty.
@@ -189,28 +180,11 @@ impl StoredLog {
         self.inner.read_entry(index)
     }
 
-    /// Returns the table files that the manifest does not list, which opening the log would delete. A
-    /// crash during a flush or a compaction leaves some, and so does damage to the manifest.
     pub fn unlisted_tables(&self) -> io::Result<UnlistedTables> {
-        let Ok(path) = self
-            .inner
-            .with_db(|db| io::Result::Ok(db.path().to_owned()))
-        else {
+        if !self.has_database() {
             return Ok(UnlistedTables::None);
-        };
-
-        let listed = self.inner.with_db(DB::live_files)?;
-        let listed: BTreeSet<_> = listed
-            .iter()
-            .filter_map(|file| database_dir::table_number(file.name.trim_start_matches('/')))
-            .collect();
-        let stored = database_dir::table_numbers(&path)?;
-
-        Ok(match stored.difference(&listed).next() {
-            None => UnlistedTables::None,
-            Some(oldest) if Some(oldest) > listed.last() => UnlistedTables::AllNewer,
-            Some(_) => UnlistedTables::SomeOlder,
-        })
+        }
+        self.inner.with_db(UnlistedTables::find)
     }
 
     /// Verifies every block, and that no entry is missing between the log's bounds. Blocks.

@@ -37,7 +37,9 @@ impl Node {
         }
 
         if let Err(error) = self.check_other_files(core).await {
-            return Err(format!("its next start would fail: {error}"));
+            return Err(format!(
+                "a file that its next start needs is damaged: {error}"
+            ));
         }
 
         // A flush that runs out of space would stop the log's writes.

@@ -51,7 +51,7 @@ pub use self::{
 pub(crate) use self::{
     generation::{AppliedRecord, Generation, read_applied},
     integrity::open_copy,
-    open::{check_current, open_stored, set_aside},
+    open::{check_current, copy_aside, open_stored, set_aside},
     rows_read::RowsRead,
 };
 use crate::{

@@ -13,12 +13,12 @@ use tokio::sync::watch;
 
 use super::{
     ApplyObserver, CURRENT_FILE, Closer, Dirs, Generation, Inner, RowsRead, State, StateError,
-    generation, keys,
+    generation,
 };
 use crate::{
     data_dir::{
         damage, database_dir,
-        fault::Fault,
+        fault::{Fault, is_damage},
         files,
         layout::{DAMAGED_STATE_DIR, INCOMING_DIR, SNAPSHOTS_DIR, STATE_DIR},
     },
@@ -97,11 +97,12 @@ impl State {
     }
 }
 
-/// Opens read-only the database that [`State::open`] would use. Returns `None` if nothing was flushed
-/// to it, in which case it lacks even its cluster's ID. Blocks.
+/// Opens read-only the database that [`State::open`] would use. Returns `None` if it has not been
+/// created. Blocks.
 pub(crate) fn open_stored(data_dir: &Path) -> Result<Option<DB>, StateError> {
     let state_dir = data_dir.join(STATE_DIR);
-    let Some(number) = stored_generation(&state_dir)? else {
+    let Some(number) = stored_generation(&state_dir).or_else(|e| only_generation(&state_dir, e))?
+    else {
         return Ok(None);
     };
     let dir = state_dir.join(generation_name(number));
@@ -113,7 +114,9 @@ pub(crate) fn open_stored(data_dir: &Path) -> Result<Option<DB>, StateError> {
 
     // RocksDB would create a new database, and delete the tables.
     if !names.iter().any(|name| name == CURRENT_FILE) {
-        if names.iter().any(|name| database_dir::is_table(name)) {
+        let has_data =
+            |name: &String| database_dir::is_table(name) || database_dir::is_write_ahead_file(name);
+        if names.iter().any(has_data) {
             return Err(missing(&dir.join(CURRENT_FILE)));
         }
         return Ok(None);
@@ -121,8 +124,7 @@ pub(crate) fn open_stored(data_dir: &Path) -> Result<Option<DB>, StateError> {
 
     database_dir::reject_false_wal(&dir)?;
     let options = rocks::state_options(&Cache::new_lru_cache(STATE_CACHE_BYTES))?;
-    let db = rocks::open_for_reading(&dir, &options)?;
-    Ok(db.get(keys::APPLIED)?.map(|_| db))
+    Ok(Some(rocks::open_for_reading(&dir, &options)?))
 }
 
 /// Fails if the file that names the current generation is missing or damaged. Blocks.
@@ -166,6 +168,15 @@ pub(crate) fn set_aside(data_dir: &Path, snapshots: &[PathBuf]) -> io::Result<()
     files::sync_dir(&state_dir)
 }
 
+/// Keeps a copy of the generation in `dir`, which stays in use. Blocks.
+pub(crate) fn copy_aside(data_dir: &Path, dir: &Path) -> io::Result<()> {
+    let aside = data_dir.join(DAMAGED_STATE_DIR);
+    let copy = aside.join(dir.file_name().unwrap_or_default());
+
+    database_dir::remove(&copy)?;
+    database_dir::copy(dir, &copy, |_| true)
+}
+
 /// Returns a generation's directory name.
 pub(super) fn generation_name(number: u64) -> String {
     format!("{GENERATION_PREFIX}{number}")
@@ -196,12 +207,25 @@ fn has_generation(state_dir: &Path) -> io::Result<bool> {
 }
 
 pub(super) fn current_generation(state_dir: &Path) -> Result<u64, StateError> {
-    if let Some(number) = stored_generation(state_dir)? {
-        return Ok(number);
-    }
+    let number = match stored_generation(state_dir) {
+        Ok(Some(number)) => return Ok(number),
+        stored => stored.or_else(|error| only_generation(state_dir, error))?,
+    };
 
-    set_current(state_dir, FIRST_GENERATION)?;
-    Ok(FIRST_GENERATION)
+    let number = number.unwrap_or(FIRST_GENERATION);
+    set_current(state_dir, number)?;
+    Ok(number)
+}
+
+/// Makes up for the damage to `CURRENT` that `error` reports, if there is only one generation to name.
+fn only_generation(state_dir: &Path, error: StateError) -> Result<Option<u64>, StateError> {
+    let names = files::names_in(state_dir)?;
+    let numbers = Vec::from_iter(names.iter().filter_map(|name| generation_number(name)));
+
+    match numbers[..] {
+        [number] if is_damage(&error) => Ok(Some(number)),
+        _ => Err(error),
+    }
 }
 
 /// Returns the generation that `CURRENT` names, or `None` if the state has not been created.

@@ -532,6 +532,9 @@ async fn lost_or_foreign_state_is_rejected() {
     drop((state, machine));
     let open = |cluster| State::open(dir.path(), cluster, Arc::clone(&observer) as Arc<_>);
     assert!(matches!(open([8; 16]), Err(StateError::OtherCluster)));
+
+    // Nothing shows which of two generations is the current one.
+    fs::create_dir(dir.path().join("state/gen-3")).unwrap();
     fs::write(dir.path().join("state/CURRENT"), "gen-2").unwrap();
     assert!(matches!(open(CLUSTER), Err(StateError::Damaged(_))));
     fs::remove_file(dir.path().join("state/CURRENT")).unwrap();

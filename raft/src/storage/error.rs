@@ -69,6 +69,13 @@ pub enum Refusal {
     /// The synced entries after this index cannot follow the state.
     #[error("the Raft log contradicts the state after index {0}. {REJOIN}. {OR_RESTORE}")]
     Contradiction(u64),
+    /// A recovery has no state, no snapshot and no first entry to continue from.
+    #[error(
+        "nothing can be recovered: the start of the Raft log is damaged or missing, and no state or \
+         Raft snapshot includes it. Keep the data directory, and recover another member or restore a \
+         snapshot"
+    )]
+    NothingLeft,
     /// The log has lost data, which the node may have promised to other members.
     #[error(
         "this node's Raft log is damaged or has lost data, and its cluster has other members. \

@@ -113,6 +113,10 @@ impl Accepted {
         self.plan.sets_state_aside()
     }
 
+    pub fn copies_state_aside(&self) -> bool {
+        self.plan.steps.contains(&Step::CopyStateAside)
+    }
+
     /// Returns the last entry of a damaged state that is rebuilt from a shorter log.
     pub fn lost_state_end(&self) -> Option<LogId> {
         let state = self.found.survey.state;
@@ -239,6 +243,9 @@ fn change_files(found: &Surveyed, step: &Step) -> io::Result<()> {
         Step::UnmarkState => (found.state.iter())
             .try_for_each(|state| files::remove_file_if_exists(&state.dir.join(damage::FILE))),
         Step::SetStateAside => state::set_aside(data_dir, damaged),
+        Step::CopyStateAside => {
+            (found.state.iter()).try_for_each(|state| state::copy_aside(data_dir, &state.dir))
+        }
         Step::DiscardDamagedSnapshots => {
             damaged.iter().try_for_each(|dir| database_dir::remove(dir))
         }

@@ -46,6 +46,8 @@ pub(super) enum Step {
     UnmarkState,
     /// Moves the state and the damaged snapshots out of use.
     SetStateAside,
+    /// Keeps a copy of the state, because opening it deletes the tables that its manifest hides.
+    CopyStateAside,
     DiscardDamagedSnapshots,
     InstallSnapshot,
     /// Builds a snapshot of the state, and verifies it if entries are about to be dropped.
@@ -86,7 +88,7 @@ pub(super) fn plan(survey: &Survey, mode: Mode) -> Result<Plan, Refusal> {
         (Err(refusal), Mode::Recover(own_id))
             if !survey.log.is_sound() || matches!(refusal, Refusal::Forked | Refusal::Lost(_)) =>
         {
-            plan_restart(survey, own_id, refusal)
+            plan_restart(survey, own_id)
         }
         (planned, _) => planned,
     }
@@ -176,6 +178,9 @@ fn plan_state(survey: &Survey, is_rebuildable: bool) -> Result<Plan, Refusal> {
         plan.steps = vec![Step::Report("Raft snapshot"), Step::DiscardDamagedSnapshots];
         plan.snapshot = survey.verified_snapshot;
     }
+    if survey.has_absorbed_state_fault {
+        plan.steps.push(Step::Report("state"));
+    }
     plan.applied = survey.state.max(plan.snapshot);
 
     match health {
@@ -259,7 +264,7 @@ fn choose_base(survey: &Survey, plan: &Plan) -> Result<Option<Option<LogId>>, Re
 /// Returns the plan that keeps the state, and the entries that continue it. A node that has lost
 /// entries or a vote must rejoin as a new node. That is impossible, and protects nobody, if it was the
 /// only member. A forked node's cluster has left it behind already.
-fn plan_restart(survey: &Survey, own_id: NodeId, refusal: Refusal) -> Result<Plan, Refusal> {
+fn plan_restart(survey: &Survey, own_id: NodeId) -> Result<Plan, Refusal> {
     let log = &survey.log;
     let verified = survey.verified_snapshot;
 
@@ -271,7 +276,7 @@ fn plan_restart(survey: &Survey, own_id: NodeId, refusal: Refusal) -> Result<Pla
     let base = if spans_state { verified } else { plan.applied };
     let last = log.reach(base);
     if last.is_none() {
-        return Err(refusal);
+        return Err(Refusal::NothingLeft);
     }
     if !log.is_forked() && !was_only_member(survey, last, own_id) {
         return Err(Refusal::OtherMembers);
@@ -294,6 +299,9 @@ fn plan_restart(survey: &Survey, own_id: NodeId, refusal: Refusal) -> Result<Pla
         _ => LogFault::NoEntryLost,
     };
 
+    if survey.has_unlisted_state_tables && !plan.sets_state_aside() {
+        plan.steps.push(Step::CopyStateAside);
+    }
     if !log.is_forked() {
         plan.steps.push(Step::Report("Raft log"));
     }

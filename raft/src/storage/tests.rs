@@ -22,10 +22,10 @@ use tenure_proto::internal as wire;
 
 use super::*;
 use crate::{
-    data_dir::{completeness, repair_record::RepairRecord},
+    data_dir::{completeness, database_dir::UnlistedTables, repair_record::RepairRecord},
     identity::NodeIdentity,
     log::{
-        LogStore, StoredLog, UnlistedTables,
+        LogStore,
         marker::{Mark, Marker},
     },
     recover::SurvivingNode,

@@ -176,7 +176,7 @@ async fn submit_key_share(
     let nonce = match &args.nonce {
         Some(nonce) => nonce.clone(),
         None => {
-            let status = status(client).await?;
+            let status = status(&client.without_wrapping()).await?;
             if !status.started {
                 return Err(Failure::local(
                     "Error: no root generation is in progress. Start one with \"tenure \

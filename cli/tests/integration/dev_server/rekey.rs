@@ -57,6 +57,21 @@ fn lost_output_leaves_the_old_key_valid() {
 }
 
 #[test]
+fn wrapping_never_passes_for_a_submitted_key() {
+    let script = r#"
+        tenure operator rekey -init -n=1 -t=1
+        tenure operator generate-root -init
+
+        for command in rekey generate-root; do
+            tenure operator $command -wrap-ttl=1m @old 2>error && exit 1
+            grep 'cannot be wrapped' error
+        done
+    "#;
+
+    run(&start(), script);
+}
+
+#[test]
 fn only_the_last_holder_repeats_a_failed_delivery() {
     let script = r#"
         tenure operator rekey -init -n=3 -t=2

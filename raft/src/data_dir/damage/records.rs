@@ -45,6 +45,24 @@ pub(crate) fn invalidate_record_types(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Returns whether the last record of a database's manifest is incomplete. Blocks.
+pub(crate) fn is_manifest_torn(dir: &Path) -> io::Result<bool> {
+    let name = fs_err::read_to_string(dir.join("CURRENT"))?;
+    let manifest = fs_err::read(dir.join(name.trim_end()))?;
+    let mut rest = manifest
+        .chunks(BLOCK_BYTES as usize)
+        .last()
+        .unwrap_or_default();
+
+    while let [_, _, _, _, low, high, _, ..] = rest {
+        match rest.get(HEADER_BYTES + usize::from(u16::from_le_bytes([*low, *high]))..) {
+            Some(after) => rest = after,
+            None => break,
+        }
+    }
+    Ok(!rest.is_empty())
+}
+
 fn record_files(dir: &Path) -> Vec<PathBuf> {
     let manifest = fs::read_to_string(dir.join("CURRENT")).unwrap_or_default();
 

@@ -127,6 +127,6 @@ fn a_flipped_generation_number_deletes_nothing() {
 
     let opened = State::open(dir.path(), CLUSTER, Arc::new(NoObserver));
 
-    assert!(matches!(opened, Err(StateError::Damaged(_))));
+    assert_eq!(opened.unwrap().generation(), 3);
     assert!(real.join("CURRENT").exists());
 }

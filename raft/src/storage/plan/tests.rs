@@ -85,6 +85,8 @@ prop_compose! {
             state: state.filter(|_| !matches!(state_health, Health::Unusable(_))),
             state_health,
             is_state_marked: false,
+            has_absorbed_state_fault: false,
+            has_unlisted_state_tables: false,
             snapshot: if has_damaged_snapshots { newest } else { verified },
             verified_snapshot: verified.filter(|_| !is_quick),
             has_damaged_snapshots,
@@ -126,7 +128,7 @@ impl Disk {
 
     fn run(&mut self, step: &Step) {
         match step {
-            Step::Report(_) | Step::RewriteMarker => {}
+            Step::Report(_) | Step::RewriteMarker | Step::CopyStateAside => {}
             Step::MarkLog(_) | Step::MarkState(..) | Step::UnmarkState => {}
             Step::SetStateAside => {
                 self.state = (None, true);

@@ -6,8 +6,8 @@ use openraft::{EntryPayload, LogIdOptionExt, RaftLogReader};
 
 use super::{Depth, Health, member_ids};
 use crate::{
-    data_dir::{fault::Fault, layout::LOG_DIR},
-    log::{LogError, LogReader, Loss, StoredLog, UnlistedTables, marker::Slots},
+    data_dir::{database_dir::UnlistedTables, fault::Fault, layout::LOG_DIR},
+    log::{LogError, LogReader, Loss, StoredLog, marker::Slots},
     types::{Entry, LogId, NodeId, Vote},
 };
 

@@ -74,6 +74,9 @@ pub(super) struct Survey {
     pub state_health: Health,
     /// Whether an earlier process has recorded damage to the state.
     pub is_state_marked: bool,
+    /// Whether the state opens despite a fault.
+    pub has_absorbed_state_fault: bool,
+    pub has_unlisted_state_tables: bool,
     /// The newest snapshot that opens, which the state would adopt.
     pub snapshot: Option<LogId>,
     /// The newest snapshot whose blocks were all read.
@@ -159,11 +162,18 @@ impl Surveyed {
             None => Space::default(),
         };
 
+        let absorbed = state
+            .as_ref()
+            .map(|state| state.has_absorbed_fault(&data_dir));
         let survey = Survey {
             log: log_survey,
             state: last(&state),
             state_health,
             is_state_marked: state.as_ref().is_some_and(StoredState::is_marked),
+            has_absorbed_state_fault: absorbed.transpose()?.unwrap_or(false),
+            has_unlisted_state_tables: state
+                .as_ref()
+                .is_some_and(|state| state.has_unlisted_tables),
             snapshot: last(&snapshots.newest),
             verified_snapshot: last(&snapshots.verified),
             has_damaged_snapshots: !snapshots.damaged.is_empty(),

@@ -11,7 +11,8 @@ use rocksdb::DB;
 use super::{Depth, Health};
 use crate::{
     data_dir::{
-        damage, database_dir,
+        damage,
+        database_dir::{self, UnlistedTables},
         fault::{Fault, is_damage},
         files,
         layout::SNAPSHOTS_DIR,
@@ -27,17 +28,30 @@ pub(crate) struct StoredState {
     pub dir: PathBuf,
     pub last: Option<LogId>,
     pub membership: StoredMembership,
+    pub has_unlisted_tables: bool,
 }
 
 impl StoredState {
     fn read(db: &DB, cluster_id: &[u8; 16]) -> Result<Self, StateError> {
-        let (applied, membership) = generation::inspect(db, cluster_id)?;
+        // A state that was never flushed has no rows, not even its cluster's ID.
+        let (applied, membership) = match db.get(state::keys::APPLIED)? {
+            Some(_) => generation::inspect(db, cluster_id)?,
+            None => Default::default(),
+        };
 
         Ok(Self {
             dir: db.path().to_owned(),
             last: applied.log_id,
             membership,
+            has_unlisted_tables: UnlistedTables::find(db)? != UnlistedTables::None,
         })
+    }
+
+    /// Returns whether the state opens despite a fault: its manifest hides tables, or `CURRENT` does not
+    /// name it.
+    pub fn has_absorbed_fault(&self, data_dir: &Path) -> io::Result<bool> {
+        Ok(state::check_current(data_dir).is_err()
+            || (self.has_unlisted_tables && damage::is_manifest_torn(&self.dir)?))
     }
 
     pub fn is_marked(&self) -> bool {
@@ -45,7 +59,7 @@ impl StoredState {
     }
 }
 
-/// Returns the state, unless it is empty or does not open.
+/// Returns the state, unless it is missing or does not open.
 pub(super) fn read(
     data_dir: &Path,
     cluster_id: &[u8; 16],

@@ -189,12 +189,11 @@ async fn a_state_that_does_not_open_is_rebuilt_and_only_the_last_copy_is_kept() 
     let dir = directory(&[1], 6).await;
 
     for round in 0..3 {
-        let current = dir.path().join("state/CURRENT");
-        let generation = fs::read_to_string(&current).unwrap();
-        let name = format!("state/{generation}/CURRENT");
+        let generation = fs::read_to_string(dir.path().join("state/CURRENT")).unwrap();
+        let current = dir.path().join(format!("state/{generation}/CURRENT"));
         match round {
             0 => fs::remove_file(current).unwrap(),
-            _ => fs::write(dir.path().join(name), "damaged").unwrap(),
+            _ => fs::write(current, "damaged").unwrap(),
         }
 
         dir.assert_has_all_rows().await;
@@ -331,6 +330,75 @@ async fn a_start_records_the_damage_that_it_cannot_repair() {
     dir.flip_row("snapshots", 2);
 
     assert!(dir.open().await.unwrap().state.is_damaged());
+}
+
+#[tokio::test]
+async fn the_only_generation_is_the_state_whatever_names_it() {
+    for name in [None, Some("gen-3"), Some("damaged")] {
+        let dir = directory(&[1], 6).await;
+        let current = dir.path().join("state/CURRENT");
+        fs::remove_file(&current).unwrap();
+        name.inspect(|name| fs::write(&current, name).unwrap());
+
+        assert_eq!(dir.open().await.unwrap().state.applied().index, 6);
+        assert_eq!(dir.last_repair().as_deref(), Some("state"));
+    }
+}
+
+#[tokio::test]
+async fn an_unflushed_state_without_its_current_file_is_rebuilt() {
+    let dir = Directory::new(large_history(&[1]), Vec::new()).await;
+    dir.remove("state");
+    drop(dir.open().await.unwrap());
+    for path in contents(&dir.path().join("state/gen-1")).into_keys() {
+        if path.ends_with("CURRENT") || path.extension() == Some("sst".as_ref()) {
+            fs::remove_file(path).unwrap();
+        }
+    }
+
+    dir.assert_has_all_rows().await;
+    assert_eq!(dir.last_repair().as_deref(), Some("state"));
+}
+
+#[tokio::test]
+async fn tables_that_the_states_manifest_hides_are_reported_and_survive_a_loss() {
+    for is_log_damaged in [false, true] {
+        let dir = directory(&[1], 1).await;
+        let files = contents(&dir.path().join("state/gen-1"));
+        manifest::hide_newest_table(&dir.path().join("state/gen-1"));
+
+        if !is_log_damaged {
+            dir.assert_has_all_rows().await;
+            assert_eq!(dir.last_repair().as_deref(), Some("state"));
+            continue;
+        }
+
+        dir.flip_row("log", 4);
+        let survivor = SurvivingNode::open(dir.path()).await.unwrap();
+        assert!(survivor.copies_state_aside());
+        survivor.make_sole_member(Vec::new()).await.unwrap();
+        dir.open().await.unwrap();
+
+        let kept = contents(&dir.path().join("damaged-state"));
+        let mut tables = files
+            .iter()
+            .filter(|(path, _)| path.extension() == Some("sst".as_ref()));
+        assert!(tables.all(|(_, table)| kept.values().any(|copy| copy == table)));
+    }
+}
+
+#[tokio::test]
+async fn a_recovery_says_so_if_nothing_is_left() {
+    let dir = Directory::new(large_history(&[1]), Vec::new()).await;
+    dir.move_log_into_a_table();
+    dir.flip_row("log", 2);
+
+    let error = SurvivingNode::open(dir.path()).await.err().unwrap();
+
+    assert!(
+        error.to_string().contains("nothing can be recovered"),
+        "{error}"
+    );
 }
 
 #[tokio::test]

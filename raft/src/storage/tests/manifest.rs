@@ -3,12 +3,9 @@
 
 use super::*;
 
-/// Returns the manifest's path.
-fn manifest(dir: &Directory) -> PathBuf {
-    let log = dir.path().join("log");
-    let name = fs::read_to_string(log.join("CURRENT")).unwrap();
-
-    log.join(name.trim_end())
+fn manifest(database: &Path) -> PathBuf {
+    let name = fs::read_to_string(database.join("CURRENT")).unwrap();
+    database.join(name.trim_end())
 }
 
 impl Directory {
@@ -66,7 +63,7 @@ fn copy_of(original: &Directory) -> Directory {
 async fn assert_no_entry_is_lost(damaged: impl Fn(&[u8]) -> Vec<Vec<u8>>) {
     let (original, expected) = directory_with_two_tables().await;
     let dir = copy_of(&original);
-    let path = manifest(&dir);
+    let path = manifest(&dir.path().join("log"));
     let mut last_plan = String::new();
 
     for (number, bytes) in damaged(&fs::read(&path).unwrap()).iter().enumerate() {
@@ -115,19 +112,16 @@ async fn no_bit_of_the_manifest_loses_an_entry() {
     .await;
 }
 
-/// Removes the record that lists the newest table, and those after it.
-fn hide_newest_table(dir: &Directory) {
-    let path = manifest(dir);
+/// Cuts a database's manifest in the record that lists the newest table.
+pub(super) fn hide_newest_table(database: &Path) {
+    let path = manifest(database);
     let intact = fs::read(&path).unwrap();
 
     for length in (0..intact.len()).rev() {
         fs::write(&path, &intact[..length]).unwrap();
-        if StoredLog::open(dir.path())
-            .unwrap()
-            .unlisted_tables()
-            .unwrap()
-            != UnlistedTables::None
-        {
+
+        let db = crate::rocks::open_read_only(database).unwrap();
+        if UnlistedTables::find(&db).unwrap() != UnlistedTables::None {
             return;
         }
     }
@@ -143,7 +137,7 @@ async fn a_hidden_table_does_not_bring_back_the_entries_that_it_replaced() {
     let mut log = LogStore::open_unchecked(dir.path()).unwrap();
     log.blocking_append(entries[6..].to_vec()).await.unwrap();
     log.close();
-    hide_newest_table(&dir);
+    hide_newest_table(&dir.path().join("log"));
 
     assert_eq!(dir.log_ids().await.unwrap(), ids(&entries));
 }
@@ -190,7 +184,7 @@ async fn the_remains_of_a_flush_are_not_damage() {
 #[tokio::test]
 async fn a_start_that_is_refused_keeps_a_hidden_table() {
     let (dir, _) = directory_with_two_tables().await;
-    hide_newest_table(&dir);
+    hide_newest_table(&dir.path().join("log"));
     fs::remove_file(dir.path().join("marker")).unwrap();
 
     dir.assert_start_changes_nothing("marker").await;
@@ -201,7 +195,7 @@ async fn a_check_finds_a_gap_and_a_manifest_that_would_cause_one() {
     let (dir, _) = directory_with_two_tables().await;
     let log = dir.open().await.unwrap().log;
     assert_eq!(log.find_damage().await.unwrap(), None);
-    hide_newest_table(&dir);
+    hide_newest_table(&dir.path().join("log"));
     assert!(log.find_damage().await.unwrap().is_some());
     drop(log);
 

@@ -27,8 +27,8 @@ const NON_VOTER_WARNINGS: &str = "\
 ";
 
 const COMMON_WARNINGS: &str = "\
-- If several servers survive, choose the one whose log has the highest term, and then the highest
-  index.
+- If several servers survive with the same history, choose the one whose log has the highest term,
+  and then the highest index.
 - Move the other members' data directories aside before you rejoin them. Keep those directories and
   their volumes: they may hold the only copy of a lost write, such as a rotated key.
 - For a drill on a copied disk, isolate the copy from production's peers, databases, AWS and
@@ -121,6 +121,10 @@ fn describe(survivor: &SurvivingNode) -> String {
     }
     if survivor.rebuilds_state() {
         let state = "damaged; it will be rebuilt from the Raft snapshot and the log";
+        facts.push(("State".to_owned(), state.to_owned()));
+    }
+    if survivor.copies_state_aside() {
+        let state = "has files that its manifest does not list; a copy stays in damaged-state/";
         facts.push(("State".to_owned(), state.to_owned()));
     }
     if let Some(last) = survivor.lost_state_index() {

@@ -213,7 +213,7 @@ async fn read_submission(
 ) -> Result<(String, Zeroizing<Vec<u8>>), Failure> {
     let nonce = match &args.nonce {
         Some(nonce) => nonce.clone(),
-        None => current_nonce(args, client).await?,
+        None => current_nonce(args, &client.without_wrapping()).await?,
     };
     let share = key_share::read(args.key.as_deref(), PROMPT_LABEL, context).await?;
 
