@@ -16,8 +16,8 @@ pub enum CapabilitiesOf<'a> {
 }
 
 impl Client {
-    /// Creates or replaces a policy, written in HCL or JSON. Returns warnings, such as about rules
-    /// that currently grant nothing.
+    /// Creates or replaces a policy, written in HCL or JSON. Returns warnings, such as about a
+    /// kv version 2 rule without `data/`.
     pub async fn write_policy(&self, name: &str, policy: &str) -> Result<Vec<String>, Error> {
         self.write_policy_with(v1::WritePolicyRequest {
             name: name.to_owned(),

@@ -2,7 +2,7 @@
 //! cannot affect authorization.
 
 use super::{
-    Acl, CapabilityReport, ManagePolicyError, Policy, ShowCapabilities,
+    Acl, CapabilityReport, ManagePolicyError, Policy, ShowCapabilities, WritePolicy,
     manage::{require_readable, validate},
     report::reports,
     stored::{is_root_policy, parse_stored, record},
@@ -10,7 +10,7 @@ use super::{
 use crate::{
     hcl::Position,
     state::PolicyRecord,
-    token::{Permit, TokenError, TokenTarget, lookup_target},
+    token::{Permit, TokenError, TokenTarget, allowed, lookup_target},
     types::{PolicySet, limits::EXPLAINED_PATHS_MAX},
 };
 
@@ -73,11 +73,15 @@ pub fn check_draft(
         message: message.clone(),
         at: Some(*at),
     });
-    let outranked = policy
-        .outranked_denials(context.now)
+    let mut messages = policy.outranked_denials(context.now);
+    // Any token may check a draft, and must not learn of mounts that way.
+    if allowed(context, &permit.caller, [WritePolicy(draft.clone())])? == [true] {
+        messages.extend(policy.kv_path_warnings(context)?);
+    }
+    let unlocated = messages
         .into_iter()
         .map(|message| Diagnostic { message, at: None });
-    let warnings = warnings.chain(outranked).collect();
+    let warnings = warnings.chain(unlocated).collect();
 
     let policy = policy.with_template_options(draft.templates);
     let mut policies = vec![policy.named(draft.name.clone())];

@@ -188,6 +188,7 @@ pub fn write(
         response: [
             policy.warnings(),
             policy.outranked_denials(permit.context().now),
+            policy.kv_path_warnings(permit.context())?,
         ]
         .concat(),
     })

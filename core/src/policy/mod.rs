@@ -1,6 +1,6 @@
 //! Policies: text → [`Policy`] → [`Acl`] → [`Decision`]. Evaluation is pure; only `acl_cache`,
-//! `draft`, `manage`, `report` and `stored` access stored state. `Debug` output never includes rules or
-//! parameters.
+//! `draft`, `kv_paths`, `manage`, `report` and `stored` access stored state. `Debug` output never
+//! includes rules or parameters.
 //!
 //! ```text
 //! parse(text) ─▶ Policy ─┐
@@ -41,6 +41,7 @@ mod error;
 mod explain;
 mod ignored;
 mod index;
+mod kv_paths;
 mod manage;
 mod names;
 mod outranked;
@@ -73,6 +74,7 @@ pub use difference::{Difference, DifferenceKind, Permissions, differences, inter
 pub use draft::{Diagnostic, DraftReport, check_draft};
 pub use error::{PolicyError, PolicyErrorKind};
 pub use explain::DecidingRule;
+pub use kv_paths::KV_V2_ROUTES;
 pub use manage::{
     DeletePolicy, ListPolicies, ManagePolicyError, PolicyPage, ReadPolicy, ShowCapabilities,
     ShowEffectiveRules, WritePolicy, capabilities, delete, effective_rules, list, read, write,

@@ -320,3 +320,22 @@ fn max_versions(request: &Request<'_>) -> Result<Option<Option<u32>>, RequestErr
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use tenure_core::policy::KV_V2_ROUTES;
+
+    use super::ENDPOINTS;
+
+    #[test]
+    fn policy_warnings_know_every_route() {
+        let routes: BTreeSet<_> = ENDPOINTS
+            .iter()
+            .filter_map(|endpoint| endpoint.path.split('/').next())
+            .collect();
+
+        assert_eq!(routes, KV_V2_ROUTES.into());
+    }
+}
