@@ -4,7 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File},
-    io,
+    io::{self, IsTerminal},
     os::unix::fs::FileTypeExt,
 };
 
@@ -337,8 +337,17 @@ pub(crate) fn query(fields: &Fields) -> Vec<(String, String)> {
 }
 
 async fn read_bounded(file: io::Result<File>) -> io::Result<Zeroizing<Vec<u8>>> {
-    let bytes = input::read_to_end(file?, DATA_BYTES_MAX).await?;
-    bytes.ok_or_else(|| io::Error::other("input exceeds 4 MiB"))
+    let file = file?;
+    let is_typed = file.is_terminal();
+    let bytes = input::read_to_end(file, DATA_BYTES_MAX).await?;
+    let mut bytes = bytes.ok_or_else(|| io::Error::other("input exceeds 4 MiB"))?;
+
+    // The Enter before Ctrl-D is not part of a typed value.
+    if is_typed && bytes.ends_with(b"\n") {
+        bytes.pop();
+    }
+
+    Ok(bytes)
 }
 
 fn read_error(source_name: &str, reason: impl std::fmt::Display) -> Failure {

@@ -8,7 +8,7 @@ mod tests;
 use tenure_core::{
     request_error::RequestError,
     token::{TokenError, TokenPrecondition},
-    types::{Meta, Secret},
+    types::{Meta, Secret, text},
 };
 
 use self::password::PasswordHash;
@@ -138,7 +138,7 @@ record! {
     /// A stored user.
     struct User {}
     inputs {
-        /// The user's password.
+        /// The user's password. A byte order mark and line breaks at its end are ignored.
         password = Text.secret().write_only();
     }
     groups {
@@ -174,6 +174,27 @@ fn password(request: &Request<'_>) -> Result<Option<Secret<String>>, RequestErro
     Ok(password.filter(|password| !password.expose().is_empty()))
 }
 
+/// Removes what a file or `echo` adds to a password. Some clients send that, and others do not.
+fn without_file_marks(password: &Secret<String>) -> Secret<String> {
+    let password = password.expose().trim_start_matches(text::BOM);
+    Secret::new(password.trim_end_matches(['\r', '\n']).to_owned())
+}
+
+fn hash_new_password(
+    request: &Request<'_>,
+    password: &Secret<String>,
+) -> Result<PasswordHash, RequestError> {
+    let password = without_file_marks(password);
+    if password.expose().is_empty() {
+        return Err(RequestError::argument(
+            PASSWORD.name,
+            "must not be an empty line",
+        ));
+    }
+
+    PasswordHash::new(request, &password)
+}
+
 fn no_password() -> RequestError {
     RequestError::argument(PASSWORD.name, "this field is required")
 }
@@ -203,7 +224,7 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     user.update(request)?;
     // Hash last, so that errors in other fields are reported before the slow computation.
     if let Some(password) = password {
-        user.password = Some(PasswordHash::new(request, &password)?);
+        user.password = Some(hash_new_password(request, &password)?);
         request.unlock(&name);
     }
     put(request, &name, &user)
@@ -213,7 +234,7 @@ fn write_password(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = name(request);
     let mut user = require_user(request)?;
     let password = password(request)?.ok_or_else(no_password)?;
-    user.password = Some(PasswordHash::new(request, &password)?);
+    user.password = Some(hash_new_password(request, &password)?);
     request.unlock(&name);
     put(request, &name, &user)
 }
@@ -241,11 +262,14 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let password = password(request)?.ok_or_else(no_password)?;
     // Identify the login for lockout: this fails if the name is locked after failed logins.
     request.begin_login_attempt(&name, &name, user.is_some())?;
-    let is_correct = user
+    let hash = user
         .as_ref()
         .and_then(|user| user.password.clone())
-        .unwrap_or_else(PasswordHash::dummy)
-        .verify(request, &password)?;
+        .unwrap_or_else(PasswordHash::dummy);
+    let bare = without_file_marks(&password);
+    // A stored hash may be of a password that includes its line break.
+    let is_correct = hash.verify(request, &bare)?
+        || (bare.expose() != password.expose() && hash.verify(request, &password)?);
     // An unknown user gets the same error, after the same amount of work.
     let user = user
         .filter(|_| is_correct)

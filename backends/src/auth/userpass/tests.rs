@@ -34,6 +34,26 @@ fn log_in_with(
 }
 
 #[test]
+fn a_password_from_a_file_logs_in_with_and_without_its_line_end() {
+    let mut cluster = new_cluster(1);
+    let saved = "\u{feff} new \r\n";
+    let set = |cluster: &mut TestCluster, password| {
+        cluster.write(
+            "auth/up/users/ann/password",
+            json!({ "password": password }),
+        )
+    };
+
+    set(&mut cluster, saved).unwrap();
+    assert!(set(&mut cluster, "\n").is_err());
+
+    for (password, is_correct) in [(saved, true), (" new ", true), ("new\n", false)] {
+        let login = log_in_with(&mut cluster, ANN_LOGIN, password);
+        assert_eq!(login.is_ok(), is_correct, "{password:?}");
+    }
+}
+
+#[test]
 fn correct_password_logs_in() {
     let mut cluster = new_cluster(1);
     let created = cluster

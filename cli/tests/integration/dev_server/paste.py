@@ -45,15 +45,15 @@ def enter(command: str, keys: str | None, *, early: bool = False, code: int = 0,
 
 
 enter(PUT, f"{LONG}\nb\n{EOF}")
-assert stored() == f"{LONG}\nb\n"
+assert stored() == f"{LONG}\nb"
 
 enter("kv put secret/pasted v=@/dev/stdin", LONG + EOF * 2)
 assert stored() == LONG
 
 enter(PUT, f"gone\x15a word \x17bé\x7f\n\x7fc\x16\x15\n{EOF}")
-assert stored() == "a b\nc\x15\n"
+assert stored() == "a b\nc\x15"
 
-enter(PUT, f"early\n{EOF}", early=True)
+enter(PUT, f"early\n\n{EOF}", early=True)
 enter(PUT, f"{LONG[:5000]}\n{EOF}", early=True, code=1, error="before the command was ready")
 enter(PUT, None, code=130)
 assert stored() == "early\n"
