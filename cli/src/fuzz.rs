@@ -14,12 +14,12 @@ pub fn import_dotenv(file: &[u8]) -> Option<BTreeMap<String, String>> {
     Some(import.values)
 }
 
-/// Writes variables as a dotenv file.
+/// Writes variables as a dotenv file, unless a shell would lose one.
 pub fn export_dotenv(variables: BTreeMap<String, String>) -> Option<String> {
     let fields = variables
         .into_iter()
         .map(|(name, value)| (name, ExactJson::Text(value)));
     let export = Export::new(&Fields(fields.collect())).ok()?;
 
-    Some(export.text.as_str().to_owned())
+    export.text().ok().map(str::to_owned)
 }

@@ -24,12 +24,24 @@ test("dotenv: an error names only the line and the reason", { quick: true }, () 
     assert.throws(() => parseDotenv(text), { message: `Line ${line} ${reason}.` }, name);
 });
 
+const format = (fields: unknown[][]) =>
+  formatDotenv(new Map(fields.map(([key, value]) => [key as string, JSON.stringify(value)])));
+const byKind = (findings: { kind: string; keys: string[] }[]) =>
+  Object.fromEntries(findings.map(({ kind, keys }) => [kind, keys]));
+
+test("dotenv: an export fails if a shell would lose a value", { quick: true }, () => {
+  for (const { name, fields, errors } of vectors.format_errors) {
+    const file = format(fields);
+
+    assert.deepEqual([file.text, byKind(file.errors)], ["", errors], name);
+  }
+});
+
 test("dotenv: an export names the keys that some readers get wrong", { quick: true }, () => {
   for (const { fields, ...expected } of vectors.format) {
-    const file = formatDotenv(new Map(fields.map(([key, value]) => [key as string, JSON.stringify(value)])));
-    const warnings = Object.fromEntries(file.warnings.map(({ kind, keys }) => [kind, keys]));
+    const { text, converted, warnings } = format(fields);
 
-    assert.deepEqual({ name: expected.name, ...file, warnings }, expected);
+    assert.deepEqual({ name: expected.name, text, converted, warnings: byKind(warnings) }, expected);
   }
 
   assert.equal(formatDotenv(new Map([["n", "[1.10]"]])).text, "n='[1.10]'\n");
@@ -42,7 +54,7 @@ test("dotenv: an export gives the import and a shell the stored values", { quick
     const { text } = formatDotenv(new Map([["K", JSON.stringify(value)]]));
     assert.deepEqual(parseDotenv(text), { values: [["K", value]], duplicates: [], references: [] });
 
-    if (!/[\r\0]/.test(value))
+    if (!value.includes("\r"))
       assert.equal(execFileSync("bash", ["-c", `${text} printf %s "$K"`], { encoding: "utf8" }), value);
   }
 });

@@ -387,6 +387,18 @@ test("secrets: a .env import and export name the keys that other readers treat d
   await see(page, "even inside quotes: URL");
 });
 
+test("secrets: a .env export that would lose a value is refused", {}, async (t) => {
+  const page = await t.admin("secrets/secret/?new=1");
+  await field(page, "Name").fill("unexportable");
+  await paste(page, "Key 1", "HOST=db\ndb-password=hunter2\n");
+  await confirm(page, "Import 2 fields");
+  await control(page, "Create secret").click();
+
+  await control(page, "Export").click();
+  await see(page, 'not valid variable names: "db-password"');
+  assert.ok(await control(page, "Download").isDisabled());
+});
+
 test("secrets: a pasted .env file is previewed, and an export has the same values", {}, async (t) => {
   const page = await t.admin("secrets/secret/?new=1");
   await field(page, "Name").fill("imported");
@@ -400,13 +412,13 @@ test("secrets: a pasted .env file is previewed, and an export has the same value
   await field(page, "Or open a file").setInputFiles({
     name: "more.json",
     mimeType: "application/json",
-    buffer: Buffer.from('\uFEFF{"a b": 1, "PORT": 5432}', "utf16le"),
+    buffer: Buffer.from('\uFEFF{"PORT": 5432}', "utf16le"),
   });
-  await confirm(page, "Import 2 fields");
+  await confirm(page, "Import 1 field");
   await control(page, "Create secret").click();
   await control(page, "Export").click();
-  assert.deepEqual(await get(t, "imported"), { HOST: "db", PASSWORD: "it's hunter2 ", "a b": 1, PORT: 5432 });
-  await see(page, 'not valid variable names: "a b"');
+  assert.deepEqual(await get(t, "imported"), { HOST: "db", PASSWORD: "it's hunter2 ", PORT: 5432 });
+  await see(page, "lose their JSON type: PORT");
   assert.doesNotMatch(await everythingIn(page), /hunter2/);
   await t.inspect(page, "secret-export");
   const downloaded = async () =>

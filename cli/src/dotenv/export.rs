@@ -2,16 +2,35 @@
 
 use zeroize::Zeroizing;
 
-use super::{is_name, warning};
+use super::{is_name, naming, warning};
 use crate::output::{ExactJson, Fields};
 
 /// The characters that need a backslash inside double quotes.
 const ESCAPED: [char; 4] = ['\\', '"', '$', '`'];
 
-/// Common variables that Bash or zsh computes, or does not let a script assign.
-const SHELL_VARIABLES: &[&str] = &[
-    "_", "UID", "GID", "EUID", "EGID", "PPID", "GROUPS", "USERNAME", "RANDOM", "SECONDS", "LINENO",
-    "path", "status", "options", "commands", "history",
+/// Variables that Bash computes, evaluates as arithmetic, or does not let a script assign.
+const BASH_VARIABLES: &[&str] = &[
+    "_",
+    "BASHOPTS",
+    "BASHPID",
+    "EPOCHREALTIME",
+    "EPOCHSECONDS",
+    "EUID",
+    "GROUPS",
+    "HISTCMD",
+    "LINENO",
+    "OPTIND",
+    "PPID",
+    "RANDOM",
+    "SECONDS",
+    "SHELLOPTS",
+    "SRANDOM",
+    "UID",
+];
+
+/// Common variables that only zsh reserves.
+const ZSH_VARIABLES: &[&str] = &[
+    "GID", "EGID", "USERNAME", "path", "status", "options", "commands", "history",
 ];
 
 /// A way in which a reader can misread a key or a value.
@@ -20,23 +39,21 @@ pub(super) struct Hazard {
     applies: fn(key: &str, value: &str) -> bool,
 }
 
-/// No quoting suits every reader, so an export names the keys that some readers get wrong. Each
-/// hazard has the name that the test vectors use.
-pub(super) const HAZARDS: [(&str, Hazard); 8] = [
+/// The keys that make an export fail: a shell would lose their values, or print them in an error.
+/// Each has the name that the test vectors use.
+pub(super) const REJECTIONS: [(&str, Hazard); 3] = [
     (
-        "shell_name",
+        "name",
         Hazard {
-            message: "Do not source this file in a shell. It would run these lines as commands, \
-                  because their names contain \"-\" or \".\"",
-            applies: |key, _| key.contains(['.', '-']),
+            message: "These keys are not valid variable names",
+            applies: |key, _| !is_name(key) || key.contains(['.', '-']),
         },
     ),
     (
-        "shell_variable",
+        "bash_variable",
         Hazard {
-            message: "Bash or zsh reserves these names, and may ignore their values or stop \
-                  reading the file",
-            applies: |key, _| SHELL_VARIABLES.contains(&key),
+            message: "Bash reserves these names",
+            applies: |key, _| BASH_VARIABLES.contains(&key),
         },
     ),
     (
@@ -44,6 +61,17 @@ pub(super) const HAZARDS: [(&str, Hazard); 8] = [
         Hazard {
             message: "An environment variable cannot hold the NUL character in these values",
             applies: |_, value| value.contains('\0'),
+        },
+    ),
+];
+
+/// No quoting suits every reader, so an export names the keys that some readers get wrong.
+pub(super) const HAZARDS: [(&str, Hazard); 6] = [
+    (
+        "zsh_variable",
+        Hazard {
+            message: "zsh reserves these names, and may ignore their values or stop reading the file",
+            applies: |key, _| ZSH_VARIABLES.contains(&key),
         },
     ),
     (
@@ -89,9 +117,9 @@ pub(super) const HAZARDS: [(&str, Hazard); 8] = [
 /// A file, and the keys that a reader may not receive as they are stored.
 #[derive(Default)]
 pub(crate) struct Export {
-    pub text: Zeroizing<String>,
-    /// The keys that the file lacks, because they are not valid names.
-    pub(super) skipped: Vec<String>,
+    text: Zeroizing<String>,
+    /// The keys that each of the [`REJECTIONS`] applies to.
+    pub(super) rejected: [Vec<String>; REJECTIONS.len()],
     /// The keys whose values are not strings, and are written as JSON.
     pub(super) converted: Vec<String>,
     /// The keys that each of the [`HAZARDS`] applies to.
@@ -103,7 +131,6 @@ impl Export {
         let mut export = Self::default();
         for (key, value) in &fields.0 {
             match value {
-                _ if !is_name(key) => export.skipped.push(key.clone()),
                 ExactJson::Text(text) => export.add(key, text),
                 other => {
                     export.converted.push(key.clone());
@@ -113,6 +140,21 @@ impl Export {
         }
 
         Ok(export)
+    }
+
+    /// Returns the file, or one line for each reason that it must not be written.
+    pub fn text(&self) -> Result<&str, String> {
+        let problems: Vec<_> = REJECTIONS
+            .iter()
+            .zip(&self.rejected)
+            .filter_map(|((_, hazard), keys)| naming(hazard.message, keys))
+            .collect();
+
+        if problems.is_empty() {
+            Ok(&self.text)
+        } else {
+            Err(problems.join("\n"))
+        }
     }
 
     fn add(&mut self, key: &str, value: &str) {
@@ -125,7 +167,8 @@ impl Export {
         };
         self.text.extend([key, "=", &quoted, "\n"]);
 
-        for ((_, hazard), keys) in HAZARDS.iter().zip(&mut self.affected) {
+        let rejections = REJECTIONS.iter().zip(&mut self.rejected);
+        for ((_, hazard), keys) in rejections.chain(HAZARDS.iter().zip(&mut self.affected)) {
             if (hazard.applies)(key, value) {
                 keys.push(key.to_owned());
             }
@@ -133,23 +176,16 @@ impl Export {
     }
 
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        let changes = [
-            (
-                "These keys are omitted, because they are not valid variable names",
-                &self.skipped,
-            ),
-            (
-                "These values are not strings, and are written as JSON",
-                &self.converted,
-            ),
-        ];
+        let converted = (
+            "These values are not strings, and are written as JSON",
+            &self.converted,
+        );
         let hazards = HAZARDS
             .iter()
             .map(|(_, hazard)| hazard.message)
             .zip(&self.affected);
 
-        changes
-            .into_iter()
+        std::iter::once(converted)
             .chain(hazards)
             .filter_map(|(message, keys)| warning(message, keys))
     }

@@ -20,8 +20,13 @@ fn is_name(text: &str) -> bool {
         && text.chars().all(is_name_character)
 }
 
+/// Returns `message` followed by these keys, unless there are none.
+fn naming(message: &str, keys: &[String]) -> Option<String> {
+    let names: Vec<_> = keys.iter().map(|key| format!("{key:?}")).collect();
+    (!names.is_empty()).then(|| format!("{message}: {}", names.join(", ")))
+}
+
 /// Returns a warning that names these keys, unless there are none.
 fn warning(message: &str, keys: &[String]) -> Option<String> {
-    let names: Vec<_> = keys.iter().map(|key| format!("{key:?}")).collect();
-    (!names.is_empty()).then(|| format!("WARNING! {message}: {}", names.join(", ")))
+    naming(message, keys).map(|line| format!("WARNING! {line}"))
 }

@@ -3,7 +3,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::{export::HAZARDS, *};
+use super::{
+    export::{HAZARDS, REJECTIONS},
+    *,
+};
 use crate::output::{ExactJson, Fields};
 
 fn vectors(group: &str) -> Vec<Value> {
@@ -58,14 +61,31 @@ fn an_error_names_the_line() {
     }
 }
 
+fn export(fields: &[(String, Value)]) -> Export {
+    let exact = fields
+        .iter()
+        .map(|(key, value)| (key.clone(), ExactJson::from(value)));
+    Export::new(&Fields(exact.collect())).unwrap()
+}
+
+#[test]
+fn an_export_fails_if_a_shell_would_lose_a_value() {
+    for vector in vectors("format_errors") {
+        let export = export(&get::<Vec<_>>(&vector, "fields"));
+
+        let names = REJECTIONS.iter().map(|(name, _)| name);
+        let mut rejected: BTreeMap<_, _> = names.zip(&export.rejected).collect();
+        rejected.retain(|_, keys| !keys.is_empty());
+        assert_eq!(json!(rejected), vector["errors"], "{vector}");
+        assert!(!export.text().unwrap_err().contains("canary"), "{vector}");
+    }
+}
+
 #[test]
 fn secrets_are_exported_and_read_back() {
     for vector in vectors("format") {
         let fields: Vec<(String, Value)> = get(&vector, "fields");
-        let exact = fields
-            .iter()
-            .map(|(key, value)| (key.clone(), ExactJson::from(value)));
-        let export = Export::new(&Fields(exact.collect())).unwrap();
+        let export = export(&fields);
 
         let mut warnings: BTreeMap<_, _> = HAZARDS
             .iter()
@@ -74,15 +94,11 @@ fn secrets_are_exported_and_read_back() {
             .collect();
         warnings.retain(|_, keys| !keys.is_empty());
         assert_eq!(json!(warnings), vector["warnings"], "{vector}");
-        assert_eq!(json!(export.skipped), vector["skipped"], "{vector}");
         assert_eq!(json!(export.converted), vector["converted"], "{vector}");
-        assert_eq!(export.text.as_str(), vector["text"], "{vector}");
+        assert_eq!(export.text().unwrap(), vector["text"], "{vector}");
 
-        let imported = Import::parse(&export.text).unwrap().values;
-        for (key, value) in fields
-            .iter()
-            .filter(|(key, value)| is_name(key) && value.is_string())
-        {
+        let imported = Import::parse(export.text().unwrap()).unwrap().values;
+        for (key, value) in fields.iter().filter(|(_, value)| value.is_string()) {
             assert_eq!(imported[key], *value, "{vector}");
         }
     }

@@ -118,18 +118,18 @@ fn print_env(fields: Option<&Fields>, console: &mut Console) -> Result<(), Failu
     let fields = fields
         .ok_or_else(|| Failure::not_found("Error: cannot export a deleted or destroyed version"))?;
     let export = Export::new(fields).map_err(json_error)?;
+    let text = export.text().map_err(|problems| {
+        Failure::local(format!(
+            "Error: cannot export the secret as a .env file without losing a value.\n{problems}\n\
+             Change these keys, or use -format=json."
+        ))
+    })?;
 
     for warning in export.warnings() {
         console.error(&warning);
     }
 
-    if export.text.is_empty() && !fields.0.is_empty() {
-        return Err(Failure::local(
-            "Error: no key of the secret can be exported; use -format=json",
-        ));
-    }
-
-    console.print(&export.text)
+    console.print(text)
 }
 
 /// Reads `version`, or the latest version if it is 0.

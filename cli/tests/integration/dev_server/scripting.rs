@@ -269,6 +269,10 @@ fn a_secret_is_imported_from_and_exported_to_a_dotenv_file() {
     );
     server.assert_fails("tenure token create -format=env", 1, "invalid value");
 
+    server.run("tenure kv patch secret/a db-password=x");
+    server.assert_fails("tenure kv get -format=env secret/a >out", 1, "db-password");
+    assert_eq!(server.run("cat out"), "");
+
     server.run("tenure kv delete secret/a");
     server.assert_fails("tenure kv get -format=env secret/a", 2, "deleted");
 }
@@ -315,4 +319,28 @@ fn keep_alive_rejects_more_lease_ids_than_it_reads() {
     let script =
         r"{ head -c 33554432 /dev/zero | tr '\0' ' '; echo id; } | tenure lease keep-alive -";
     DevServer::start().assert_fails(script, 1, "exceeds 32 MiB");
+}
+
+#[test]
+fn a_kv_2_rule_without_data_causes_a_warning() {
+    let server = DevServer::start();
+    server.run("tenure secrets enable -path=old kv; tenure secrets enable -path=team/new kv-v2");
+    let write = |path: &str| {
+        let rule = format!(r#"path "{path}" {{ capabilities = ["deny"] }}"#);
+        server.run(&format!("echo '{rule}' | tenure policy write a - 2>&1"))
+    };
+
+    for (path, advice) in [
+        ("secret/app", "secret/data/app"),
+        ("secret/app/+/db", "secret/data/app/+/db"),
+        ("team/new/database*", "team/new/data/database*"),
+        ("secret/{{identity.entity.id}}/*", "secret/data/{{...}}/*"),
+    ] {
+        let output = write(path);
+        assert!(output.contains(&format!("write \"{advice}\"")), "{output}");
+    }
+
+    for path in "secret/data/app secret/* secret/+/app secret/de* secret/ old/app a/b".split(' ') {
+        assert!(!write(path).contains("WARNING"), "{path}");
+    }
 }

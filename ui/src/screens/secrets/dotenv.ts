@@ -2,7 +2,7 @@
 // The CLI follows the same rules. Both are tested with tests/vectors/dotenv.json.
 import { displayText, type Fields, isString } from "./fields";
 
-const NAME = /^[A-Za-z_][\w.-]*$/;
+const SHELL_NAME = /^[A-Za-z_]\w*$/;
 const ASSIGNMENT = /(?:export[ \t]+)?([A-Za-z_][\w.-]*)[ \t]*=/y;
 const BLANK = /[ \t]*(?:#[^\n\r]*\r*)?(?:\n|$)/y;
 const QUOTED = /[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\[^])*)")/y;
@@ -12,8 +12,12 @@ const ESCAPES: Record<string, string> = { n: "\n", r: "\r", t: "\t", "\\": "\\",
 /** The start of a variable or a command that a shell would substitute. */
 const REFERENCE = /\$[\w{($]|`/;
 
-/** Common variables that Bash or zsh computes, or does not let a script assign. */
-const SHELL_VARIABLE = /^(_|E?[UG]ID|PPID|GROUPS|USERNAME|RANDOM|SECONDS|LINENO|path|status|options|commands|history)$/;
+/** Variables that Bash computes, evaluates as arithmetic, or does not let a script assign. */
+const BASH_VARIABLE =
+  /^(_|BASH(OPTS|PID)|EPOCH(REALTIME|SECONDS)|E?UID|GROUPS|HISTCMD|LINENO|OPTIND|PPID|S?RANDOM|SECONDS|SHELLOPTS)$/;
+
+/** Common variables that only zsh reserves. */
+const ZSH_VARIABLE = /^(E?GID|USERNAME|path|status|options|commands|history)$/;
 
 /** Decodes UTF-16 with a byte order mark, which PowerShell writes, or else UTF-8. Throws on invalid bytes. */
 export function decodeFile(bytes: Uint8Array): string {
@@ -139,30 +143,30 @@ function quoteValue(key: string, value: string): string {
   return `"${value.replace(/[\\"$`]/g, "\\$&").replaceAll("\r", "\\r")}"`;
 }
 
-interface WarningRule {
+interface Rule {
   kind: string;
   /** Followed by a colon and the affected keys. */
   message: string;
   applies: (field: { key: string; value: string }) => boolean;
 }
 
-/** No quoting suits every reader, so an export names the keys that some readers get wrong. */
-const WARNING_RULES: readonly WarningRule[] = [
-  {
-    kind: "shell_name",
-    message:
-      'Do not source this file in a shell. It would run these lines as commands, because their names contain "-" or "."',
-    applies: ({ key }) => /[.-]/.test(key),
-  },
-  {
-    kind: "shell_variable",
-    message: "Bash or zsh reserves these names, and may ignore their values or stop reading the file",
-    applies: ({ key }) => SHELL_VARIABLE.test(key),
-  },
+/** The keys that make an export fail: a shell would lose their values, or print them in an error. */
+const ERROR_RULES: readonly Rule[] = [
+  { kind: "name", message: "These keys are not valid variable names", applies: ({ key }) => !SHELL_NAME.test(key) },
+  { kind: "bash_variable", message: "Bash reserves these names", applies: ({ key }) => BASH_VARIABLE.test(key) },
   {
     kind: "nul",
     message: "An environment variable cannot hold the NUL character in these values",
     applies: ({ value }) => value.includes("\0"),
+  },
+];
+
+/** No quoting suits every reader, so an export names the keys that some readers get wrong. */
+const WARNING_RULES: readonly Rule[] = [
+  {
+    kind: "zsh_variable",
+    message: "zsh reserves these names, and may ignore their values or stop reading the file",
+    applies: ({ key }) => ZSH_VARIABLE.test(key),
   },
   {
     kind: "carriage_return",
@@ -193,31 +197,40 @@ const WARNING_RULES: readonly WarningRule[] = [
   },
 ];
 
-export interface DotenvExport {
-  text: string;
-  /** The keys that the file lacks, because they are not valid names. */
-  skipped: string[];
-  /** The keys whose values are not strings, and are written as JSON. */
-  converted: string[];
-  warnings: { kind: string; message: string; keys: string[] }[];
+interface Finding {
+  kind: string;
+  message: string;
+  keys: string[];
 }
 
-/** Returns the file, and the keys that a reader may not receive as they are stored. */
-export function formatDotenv(fields: Fields): DotenvExport {
-  const exported = [...fields]
-    .filter(([key]) => NAME.test(key))
-    .map(([key, source]) => ({ key, source, value: isString(source) ? displayText(source) : source }));
+export interface DotenvExport {
+  /** Empty if there are errors. */
+  text: string;
+  /** The keys whose values are not strings, and are written as JSON. */
+  converted: string[];
+  errors: Finding[];
+  warnings: Finding[];
+}
 
-  const warnings = WARNING_RULES.map(({ kind, message, applies }) => ({
-    kind,
-    message,
-    keys: exported.filter(applies).map(({ key }) => key),
+/** Returns the file and the keys that a reader may not receive as they are stored, or only errors. */
+export function formatDotenv(fields: Fields): DotenvExport {
+  const exported = [...fields].map(([key, source]) => ({
+    key,
+    source,
+    value: isString(source) ? displayText(source) : source,
   }));
+  const find = (rules: readonly Rule[]): Finding[] =>
+    rules
+      .map(({ kind, message, applies }) => ({ kind, message, keys: exported.filter(applies).map(({ key }) => key) }))
+      .filter(({ keys }) => keys.length > 0);
+
+  const errors = find(ERROR_RULES);
+  if (errors.length > 0) return { text: "", converted: [], errors, warnings: [] };
 
   return {
     text: exported.map(({ key, value }) => `${key}=${quoteValue(key, value)}\n`).join(""),
-    skipped: [...fields.keys()].filter((key) => !NAME.test(key)),
     converted: exported.filter(({ source }) => !isString(source)).map(({ key }) => key),
-    warnings: warnings.filter(({ keys }) => keys.length > 0),
+    errors,
+    warnings: find(WARNING_RULES),
   };
 }

@@ -20,8 +20,8 @@ export function ExportDialog({ name, fields, onClose }: { name: string; fields: 
   const render = (shown: Fields): DotenvExport =>
     format === "env"
       ? formatDotenv(shown)
-      : { text: `${indentJson(joinObject(shown))}\n`, skipped: [], converted: [], warnings: [] };
-  const { text, skipped, converted, warnings } = render(fields);
+      : { text: `${indentJson(joinObject(shown))}\n`, converted: [], errors: [], warnings: [] };
+  const { text, converted, errors, warnings } = render(fields);
   const preview = revealed ? text : render(new Map([...fields.keys()].map((key) => [key, '"••••••••"']))).text;
 
   return (
@@ -32,15 +32,16 @@ export function ExportDialog({ name, fields, onClose }: { name: string; fields: 
           {revealed ? "Hide values" : "Reveal values"}
         </Button>
       </div>
-      <pre class="export-preview" role="region" aria-label="Preview" tabIndex={0} translate={false}>
-        {preview}
-      </pre>
-      {skipped.length > 0 && (
-        <Notice tone="warning">
-          Left out, because they are not valid variable names: {skipped.map((key) => `"${key}"`).join(", ")}. JSON keeps
-          every key.
-        </Notice>
+      {errors.length === 0 && (
+        <pre class="export-preview" role="region" aria-label="Preview" tabIndex={0} translate={false}>
+          {preview}
+        </pre>
       )}
+      {errors.map(({ kind, message, keys }) => (
+        <Notice key={kind} tone="danger">
+          {message}: {keys.map((key) => `"${key}"`).join(", ")}. Change these keys, or export JSON.
+        </Notice>
+      ))}
       {warnings.map(({ kind, message, keys }) => (
         <Notice key={kind} tone="warning">
           {message}: {keys.join(", ")}
@@ -57,7 +58,7 @@ export function ExportDialog({ name, fields, onClose }: { name: string; fields: 
       )}
       <div class="row end">
         <span class="hint">The file is not encrypted.</span>
-        <CopyButton text={text} label="Copy the file's content" />
+        {errors.length === 0 && <CopyButton text={text} label="Copy the file's content" />}
         <Button
           variant="primary"
           icon="download"
