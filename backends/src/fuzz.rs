@@ -60,7 +60,7 @@ pub fn reencode_der(der: &[u8]) -> Option<Vec<u8>> {
 
 /// Returns the label and content of each PEM block.
 pub fn decode_pem(text: &str) -> Option<Vec<(String, Vec<u8>)>> {
-    let blocks = pem::decode(text)?.into_iter();
+    let blocks = pem::decode(text).ok()?.into_iter();
     Some(blocks.map(|one| (one.label, one.der.to_vec())).collect())
 }
 

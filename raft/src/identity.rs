@@ -22,7 +22,6 @@ use rustls::{
     crypto::{CryptoProvider, aws_lc_rs},
     sign::CertifiedKey,
 };
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use tenure_proto::internal::Identity;
 use thiserror::Error;
 use zeroize::Zeroizing;
@@ -207,8 +206,7 @@ impl NodeKey {
 
     /// Parses a PEM certificate chain and its PEM key.
     fn from_pem(certificate_pem: &[u8], key_pem: &[u8]) -> Result<Self, String> {
-        let chain = CertificateDer::pem_slice_iter(certificate_pem)
-            .collect::<Result<Vec<_>, _>>()
+        let chain = tenure_pem::certificates(certificate_pem)
             .map_err(|e| format!("the certificate is not valid PEM: {e}"))?;
         let Some(leaf) = chain.first() else {
             return Err("no certificate found".into());
@@ -397,8 +395,9 @@ fn generate_key() -> Result<Zeroizing<String>, IdentityError> {
 }
 
 fn self_signed(key_path: &Path, key_pem: &str) -> Result<String, IdentityError> {
-    let pair =
-        rcgen::KeyPair::from_pem(key_pem).map_err(|e| IdentityError::damaged(key_path, e))?;
+    let der = tenure_pem::private_key(key_pem.as_bytes())
+        .map_err(|e| IdentityError::damaged(key_path, e))?;
+    let pair = rcgen::KeyPair::try_from(&der).map_err(|e| IdentityError::damaged(key_path, e))?;
     rcgen::CertificateParams::new(vec![CERTIFICATE_NAME.to_owned()])
         .and_then(|params| params.self_signed(&pair))
         .map(|certificate| certificate.pem())
@@ -406,8 +405,7 @@ fn self_signed(key_path: &Path, key_pem: &str) -> Result<String, IdentityError> 
 }
 
 fn parse_key(pem: &[u8]) -> Result<Arc<dyn rustls::sign::SigningKey>, String> {
-    let der =
-        PrivateKeyDer::from_pem_slice(pem).map_err(|_| "no PEM private key found".to_owned())?;
+    let der = tenure_pem::private_key(pem).map_err(|e| e.to_string())?;
     let provider: CryptoProvider = aws_lc_rs::default_provider();
     provider
         .key_provider

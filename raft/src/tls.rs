@@ -27,7 +27,7 @@ use rustls::{
     sign::SingleCertAndKey,
     version::TLS13,
 };
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use thiserror::Error;
 use zeroize::Zeroizing;
 
@@ -214,14 +214,12 @@ impl TlsContext {
 
 fn parse_roots(pem: &[u8]) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(pem) {
-        let certificate = certificate.map_err(|e| TlsError::InvalidCa(e.to_string()))?;
+    for certificate in
+        tenure_pem::certificates(pem).map_err(|e| TlsError::InvalidCa(e.to_string()))?
+    {
         roots
             .add(certificate)
             .map_err(|e| TlsError::InvalidCa(e.to_string()))?;
-    }
-    if roots.is_empty() {
-        return Err(TlsError::InvalidCa("no certificate found".into()));
     }
     Ok(roots)
 }

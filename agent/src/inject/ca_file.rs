@@ -57,6 +57,7 @@ fn load(path: &Path, defaults: &mut Defaults) -> Result<(), String> {
     if !pem.trim_end().ends_with("-----END CERTIFICATE-----") {
         return Err(format!("{name} does not end with a PEM certificate"));
     }
+    tenure_pem::certificates(pem.as_bytes()).map_err(|error| format!("{name}: {error}"))?;
     defaults.set(&CA_PEM, &pem)
 }
 
@@ -72,13 +73,14 @@ mod tests {
     fn a_changed_file_is_used_unless_it_is_broken() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("ca.crt");
-        let old = pem("CERTIFICATE", "b2xk");
+        let old = pem("CERTIFICATE", "MAEB");
         fs::write(&path, &old).unwrap();
         let defaults = ReloadingDefaults::new(Defaults::default(), Some(path.clone())).unwrap();
         assert_eq!(defaults.reload().get(&CA_PEM), Some(old.as_str()));
 
-        let both = old + &pem("CERTIFICATE", "bmV3");
-        for contents in [both.as_str(), "", &both[..both.len() - 10]] {
+        let both = old + &pem("CERTIFICATE", "MAEC");
+        let damaged = both.replacen("-----", "", 1);
+        for contents in [both.as_str(), "", &both[..both.len() - 10], &damaged] {
             fs::write(&path, contents).unwrap();
             assert_eq!(defaults.reload().get(&CA_PEM), Some(both.as_str()));
         }
@@ -90,7 +92,7 @@ mod tests {
         let path = dir.path().join("ca.crt");
         let error = |defaults| ReloadingDefaults::new(defaults, Some(path.clone())).unwrap_err();
         assert!(error(Defaults::default()).contains("cannot read"));
-        let certificate = pem("CERTIFICATE", "b2xk");
+        let certificate = pem("CERTIFICATE", "MAEB");
         for (contents, expected) in [
             ("text".to_owned(), "PEM certificate"),
             (pem("EC PRIVATE KEY", "a2V5") + &certificate, "private key"),

@@ -6,10 +6,9 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use pem::{EncodeConfig, LineEnding, Pem};
 use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::{PrivateKeyDer, pem::PemObject};
 use rustls::sign::CertifiedKey;
+use tenure_pem::Block;
 use x509_cert::TbsCertificate;
 use x509_cert::der::{Decode, Encode, oid::ObjectIdentifier};
 use x509_cert::ext::pkix::{
@@ -27,7 +26,7 @@ const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 type Parameters = BTreeMap<String, String>;
 
 struct Certificate {
-    block: Pem,
+    block: Block,
     fields: TbsCertificate,
 }
 
@@ -42,10 +41,11 @@ struct Blocks {
 impl Blocks {
     /// Adds the certificates and keys in `text`, which may be embedded in another format.
     fn add(&mut self, text: &[u8]) {
-        for block in pem::parse_many(text).unwrap_or_default() {
-            if block.tag().ends_with("PRIVATE KEY") {
+        let text = Zeroizing::new(String::from_utf8_lossy(text).into_owned());
+        for block in tenure_pem::decode(&text).unwrap_or_default() {
+            if block.label.ends_with("PRIVATE KEY") {
                 self.keys.push(Zeroizing::new(encode(&block)));
-            } else if let Ok(parsed) = x509_cert::Certificate::from_der(block.contents()) {
+            } else if let Ok(parsed) = x509_cert::Certificate::from_der(&block.der) {
                 let fields = parsed.tbs_certificate;
                 let list = match fields.get::<BasicConstraints>() {
                     Ok(Some((_, constraints))) if constraints.ca => &mut self.cas,
@@ -53,7 +53,7 @@ impl Blocks {
                     Err(_) => &mut self.cas,
                     _ => &mut self.leaves,
                 };
-                if list.iter().all(|known| known.block != block) {
+                if list.iter().all(|known| known.block.der != block.der) {
                     list.push(Certificate { block, fields });
                 }
             }
@@ -63,8 +63,8 @@ impl Blocks {
     fn key_of(&self, leaf: &Certificate) -> Option<&str> {
         let provider = default_provider();
         let matches = |key: &&Zeroizing<String>| {
-            let chain = vec![leaf.block.contents().to_vec().into()];
-            let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
+            let chain = vec![leaf.block.der.to_vec().into()];
+            let key = tenure_pem::private_key(key.as_bytes());
             key.is_ok_and(|key| CertifiedKey::from_der(chain, key, &provider).is_ok())
         };
         self.keys.iter().find(matches).map(|key| key.as_str())
@@ -103,8 +103,8 @@ impl Blocks {
     }
 }
 
-fn encode(block: &Pem) -> String {
-    pem::encode_config(block, EncodeConfig::new().set_line_ending(LineEnding::LF))
+fn encode(block: &Block) -> String {
+    tenure_pem::encode_file(&block.label, &block.der)
 }
 
 /// A certificate's validity period, at the time it was fetched.
@@ -286,10 +286,10 @@ fn name_text(name: GeneralName) -> Option<String> {
 /// Returns whether a certificate has the public key of a PEM certificate signing request.
 fn is_for_csr(certificate: &TbsCertificate, csr: &str) -> bool {
     match (
-        pem::parse(csr),
+        tenure_pem::decode(csr).as_deref(),
         certificate.subject_public_key_info.to_der(),
     ) {
-        (Ok(csr), Ok(key)) => csr.contents().windows(key.len()).any(|part| part == key),
+        (Ok([csr, ..]), Ok(key)) => csr.der.windows(key.len()).any(|part| part == key),
         _ => false,
     }
 }

@@ -50,7 +50,7 @@ impl PublicKey {
     /// Returns the keys in PEM-encoded public keys and certificates, or `None` if the text has no
     /// PEM block, or one of another kind.
     pub fn from_pem(text: &str) -> Option<Vec<Self>> {
-        let blocks = pem::decode(text).filter(|all| !all.is_empty())?;
+        let blocks = pem::read_stored(text, |_| true).filter(|all| !all.is_empty())?;
         let keys = blocks.iter().map(|block| match block.label.as_str() {
             "PUBLIC KEY" | "RSA PUBLIC KEY" => Some(Self(block.der.to_vec())),
             "CERTIFICATE" => Some(Self(Certificate::parse(&block.der)?.public_key.to_vec())),

@@ -4,7 +4,7 @@ use tenure_core::request_error::RequestError;
 use tenure_url::HttpUrl;
 
 use super::fields::Field;
-use crate::Comparison;
+use crate::{Comparison, x509::pem};
 
 /// Returns the server's base URL, without a trailing slash. A bare host is accepted too.
 ///
@@ -31,16 +31,9 @@ pub const BASE_URL: Comparison = Comparison::Converted(|text| {
 /// Validates PEM-encoded CA certificates. An empty string selects the system trust store.
 ///
 /// # Errors
-/// Fails if `text` contains no certificate, for example because it is a file name.
+/// Fails if a certificate is damaged, or if there is none, for example because `text` is a file name.
 pub fn ca_certificates(field: &Field, text: String) -> Result<String, RequestError> {
-    if text.is_empty() || text.contains("-----BEGIN CERTIFICATE-----") {
-        Ok(text)
-    } else {
-        Err(RequestError::argument(
-            field.name,
-            "must contain a PEM-encoded certificate",
-        ))
-    }
+    pem::check_certificates(field, text)
 }
 
 #[cfg(test)]
@@ -76,5 +69,9 @@ mod tests {
             assert_eq!(url(&field, text).ok().as_deref(), expected, "{text:?}");
         }
         assert!(ca_certificates(&field, "/etc/ca.crt".into()).is_err());
+
+        let ca = pem::encode(pem::CERTIFICATE, &[0x30, 0]);
+        assert!(ca_certificates(&field, ca.repeat(2)).is_ok());
+        assert!(ca_certificates(&field, ca.repeat(2).replacen("-----", "", 1)).is_err());
     }
 }

@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
-use rustls_pki_types::{CertificateDer, TrustAnchor, UnixTime, pem::PemObject};
+use rustls_pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use tenure_core::{
     cluster_version::{self, ClusterVersion},
     request_error::RequestError,
-    types::text::BOM,
 };
 use webpki::{EndEntityCert, Error, KeyUsage};
 
@@ -28,10 +27,7 @@ pub(crate) fn check(request: &Request<'_>, pem: &str, stored: &str) -> Result<()
 }
 
 fn has_pinned_certificate(pem: &str) -> bool {
-    let pem = pem.replace(BOM, "");
-    let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
-        .flatten()
-        .collect();
+    let certificates = tenure_pem::intact_certificates(pem.as_bytes());
     let anchors: Vec<_> = certificates
         .iter()
         .flat_map(webpki::anchor_from_trusted_cert)

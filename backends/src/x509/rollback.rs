@@ -4,7 +4,6 @@
 //! release or return to it.
 
 use der::{Decode, oid::db::rfc5280};
-use rustls_pki_types::{CertificateDer, pem::PemObject};
 use tenure_core::{
     cluster_version::{self, ClusterVersion},
     request_error::RequestError,
@@ -83,12 +82,12 @@ pub(crate) fn check_client_certificate(
         request,
         "a client certificate below X.509 version 3",
         || {
-            let text = zeroize::Zeroizing::new(text.replace('\u{feff}', ""));
-            let Ok(der) = CertificateDer::from_pem_slice(text.as_bytes()) else {
+            let chain = tenure_pem::intact_certificates(text.as_bytes());
+            let Some(der) = chain.first() else {
                 return false;
             };
             let version_3 = asn1::element(constructed(0), &[asn1::integer(&[2])]);
-            signed_fields(&der)
+            signed_fields(der)
                 .is_some_and(|fields| fields.first().is_none_or(|first| first.der != version_3))
         },
     )

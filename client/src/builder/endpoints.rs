@@ -3,14 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use http::Uri;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject};
-use tenure_tls::{ServerVerifier, client_config_builder, without_byte_order_marks};
+use rustls::pki_types::ServerName;
+use tenure_tls::{ServerVerifier, client_config_builder};
 use tenure_url::{HttpUrl, unix_socket_path};
 use tonic::{
     codegen::StdError,
     transport::{ClientTlsConfig, Endpoint, Identity},
 };
-use zeroize::Zeroizing;
 
 use super::Builder;
 use crate::{
@@ -91,9 +90,8 @@ impl Builder {
         }
 
         match self.ca_pem.as_deref() {
-            Some(pem) if !is_pem(pem, b"CERTIFICATE") => Err(Error::config(
-                "the CA file contains no PEM certificate (BEGIN CERTIFICATE)",
-            )),
+            // The verifier would trust the system's CAs instead.
+            Some([]) => Err(Error::config("the CA file contains no PEM certificate")),
             pem => ServerVerifier::new(pem.unwrap_or_default()).map_err(Error::config),
         }
     }
@@ -102,17 +100,13 @@ impl Builder {
         // `connect_timeout` covers only the TCP connection.
         let mut config = ClientTlsConfig::new().timeout(self.connect_timeout);
         if let Some((certificate, key)) = &self.client_identity {
-            if !is_pem(certificate, b"CERTIFICATE")
-                || !is_pem(key.expose().as_bytes(), b"PRIVATE KEY")
-            {
-                return Err(Error::config(
-                    "the client certificate or its key is not valid PEM",
-                ));
-            }
-            config = config.identity(Identity::from_pem(
-                without_byte_order_marks(certificate),
-                without_byte_order_marks(key.expose().as_bytes()),
-            ));
+            let chain = tenure_pem::certificates(certificate).map_err(|error| {
+                Error::config(format!("the client certificate is not valid PEM: {error}"))
+            })?;
+            let pem = tenure_pem::identity(&chain, key.expose().as_bytes()).map_err(|error| {
+                Error::config(format!("the client key is not valid PEM: {error}"))
+            })?;
+            config = config.identity(Identity::from_pem(pem.as_bytes(), pem.as_bytes()));
         }
 
         // A load balancer that terminates TLS without ALPN may still pass HTTP/2 through.
@@ -124,10 +118,8 @@ impl Builder {
         let mut config = match &self.client_identity {
             None => builder.with_no_client_auth(),
             Some((certificate, key)) => {
-                let chain = CertificateDer::pem_slice_iter(&without_byte_order_marks(certificate))
-                    .collect::<Result<_, _>>()?;
-                let key = Zeroizing::new(without_byte_order_marks(key.expose().as_bytes()));
-                let key = PrivateKeyDer::from_pem_slice(&key).map_err(|_| "invalid private key")?;
+                let chain = tenure_pem::certificates(certificate)?;
+                let key = tenure_pem::private_key(key.expose().as_bytes())?;
                 builder.with_client_auth_cert(chain, key)?
             }
         };
@@ -158,17 +150,6 @@ fn invalid(address: &str, reason: &str) -> Error {
     } else {
         Error::config(format!("invalid address {address:?}: {reason}"))
     }
-}
-
-/// Returns whether `text` contains a PEM block of this kind.
-fn is_pem(text: &[u8], kind: &[u8]) -> bool {
-    let text = without_byte_order_marks(text);
-    let mut kinds = text
-        .split(|byte| *byte == b'\n')
-        .map(<[u8]>::trim_ascii)
-        .filter_map(|line| line.strip_prefix(b"-----BEGIN ")?.strip_suffix(b"-----"));
-    // A key's label may include its algorithm, as in "EC PRIVATE KEY".
-    kinds.any(|found| found.ends_with(kind))
 }
 
 fn format_error_chain(error: &dyn std::error::Error) -> String {

@@ -750,6 +750,15 @@ async fn reload_applies_valid_certificates_and_rejects_invalid_ones() {
         "{error}"
     );
     std::fs::write(&files.key_file, key_text).unwrap();
+
+    // Every certificate of a joined chain is served, and a damaged one fails the reload.
+    let leaf = std::fs::read_to_string(&files.cert_file).unwrap();
+    std::fs::write(&files.cert_file, leaf.trim_end().repeat(2)).unwrap();
+    reload.reload(None).await.unwrap();
+    std::fs::write(&files.cert_file, [&leaf, &leaf[1..]].concat()).unwrap();
+    assert!(reload.reload(None).await.is_err());
+    assert_eq!(reload.validity().len(), 2);
+
     std::fs::remove_file(&files.cert_file).unwrap();
     assert!(matches!(
         reload.reload(None).await,

@@ -9,8 +9,6 @@ use std::time::{Duration, SystemTime};
 use arc_swap::ArcSwap;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig, SupportedCipherSuite};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_util::sync::CancellationToken;
 use x509_cert::{Certificate, der::Decode};
 
@@ -206,14 +204,8 @@ fn warn_if_readable_by_all(key: &Path) {
 }
 
 fn build(files: &TlsFiles) -> Result<LoadedTls, TlsError> {
-    let chain = certificates("tls_cert_file", &files.cert_file)?;
-    let key_pem = read("tls_key_file", &files.key_file)?;
-    let key = PrivateKeyDer::from_pem_slice(&key_pem).map_err(|_| TlsError::Content {
-        key: "tls_key_file",
-        path: files.key_file.clone(),
-        // Omit the parser's message, which may quote the key file.
-        problem: "the file contains no PEM private key".into(),
-    })?;
+    let chain = read("tls_cert_file", &files.cert_file, tenure_pem::certificates)?;
+    let key = read("tls_key_file", &files.key_file, tenure_pem::private_key)?;
 
     let mut provider = rustls::crypto::aws_lc_rs::default_provider();
     if let Some(names) = &files.cipher_suites {
@@ -248,7 +240,7 @@ fn build(files: &TlsFiles) -> Result<LoadedTls, TlsError> {
             };
 
             let mut roots = RootCertStore::empty();
-            for certificate in certificates("tls_client_ca_file", path)? {
+            for certificate in read("tls_client_ca_file", path, tenure_pem::certificates)? {
                 roots.add(certificate).map_err(|e| problem(e.to_string()))?;
             }
 
@@ -284,23 +276,12 @@ fn validity(der: &[u8]) -> Option<CertificateValidity> {
     })
 }
 
-fn certificates(key: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let content_error = |problem: String| TlsError::Content {
-        key,
-        path: path.to_owned(),
-        problem,
-    };
-    let pem = read(key, path)?;
-    let certificates = CertificateDer::pem_slice_iter(&pem)
-        .collect::<Result<Vec<_>, _>>()
-        .map_err(|e| content_error(format!("invalid PEM: {e}")))?;
-    if certificates.is_empty() {
-        return Err(content_error("the file contains no PEM certificate".into()));
-    }
-    Ok(certificates)
-}
-
-fn read(key: &'static str, path: &Path) -> Result<Vec<u8>, TlsError> {
+/// Reads and parses the PEM file that the configuration key `key` names.
+fn read<T>(
+    key: &'static str,
+    path: &Path,
+    parse: fn(&[u8]) -> Result<T, tenure_pem::Error>,
+) -> Result<T, TlsError> {
     let error = |source| TlsError::Read {
         key,
         path: path.to_owned(),
@@ -310,5 +291,10 @@ fn read(key: &'static str, path: &Path) -> Result<Vec<u8>, TlsError> {
         return Err(error(std::io::Error::other("the file is too large")));
     }
     let pem = std::fs::read(path).map_err(error)?;
-    Ok(tenure_tls::without_byte_order_marks(&pem))
+
+    parse(&pem).map_err(|error| TlsError::Content {
+        key,
+        path: path.to_owned(),
+        problem: error.to_string(),
+    })
 }

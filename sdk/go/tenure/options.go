@@ -147,7 +147,7 @@ func (s *settings) tlsConfig() (*tls.Config, error) {
 		config.ServerName = s.serverName
 	}
 	if s.caFile != "" {
-		pem, err := readFile("the CA certificate", s.caFile)
+		pem, err := readPEM("the CA certificate", s.caFile)
 		if err != nil {
 			return nil, err
 		}
@@ -162,11 +162,11 @@ func (s *settings) tlsConfig() (*tls.Config, error) {
 	if s.certFile == "" || s.keyFile == "" {
 		return nil, errors.New("tenure: the client certificate and its key must be set together")
 	}
-	certificate, err := readFile("the client certificate", s.certFile)
+	certificate, err := readPEM("the client certificate", s.certFile)
 	if err != nil {
 		return nil, err
 	}
-	key, err := readFile("the client key", s.keyFile)
+	key, err := readPEM("the client key", s.keyFile)
 	if err != nil {
 		return nil, err
 	}

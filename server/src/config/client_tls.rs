@@ -3,8 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use rustls::ClientConfig;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
-use tenure_tls::{ServerVerifier, client_config_builder, without_byte_order_marks};
+use tenure_tls::{ServerVerifier, client_config_builder};
 use zeroize::Zeroizing;
 
 /// The `tls_*` keys of a stanza.
@@ -35,12 +34,10 @@ impl ClientTls {
         let Some((certificate, key)) = &self.identity else {
             return Ok(config.with_no_client_auth());
         };
-        let chain = CertificateDer::pem_slice_iter(&read_pem("tls_client_cert", certificate)?)
-            .collect::<Result<_, _>>()
+        let chain = tenure_pem::certificates(&read_pem("tls_client_cert", certificate)?)
             .map_err(|error| format!("tls_client_cert: {error}"))?;
-        // The parser's error can quote a line of the key.
-        let key = PrivateKeyDer::from_pem_slice(&read_pem("tls_client_key", key)?)
-            .map_err(|_| "tls_client_key: is not a private key in PEM format")?;
+        let key = tenure_pem::private_key(&read_pem("tls_client_key", key)?)
+            .map_err(|error| format!("tls_client_key: {error}"))?;
 
         config
             .with_client_auth_cert(chain, key)
@@ -51,8 +48,8 @@ impl ClientTls {
 fn read_pem(setting: &str, path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
     let pem = std::fs::read(path).map(Zeroizing::new);
     let pem = pem.map_err(|error| format!("{setting}: {}: {error}", path.display()))?;
-    match Zeroizing::new(without_byte_order_marks(&pem)) {
-        pem if pem.is_empty() => Err(format!("{setting}: {} is empty", path.display())),
-        pem => Ok(pem),
+    if pem.is_empty() {
+        return Err(format!("{setting}: {} is empty", path.display()));
     }
+    Ok(pem)
 }

@@ -1,19 +1,13 @@
 //! Parses the client certificate of a database or LDAP connection.
 
-use rustls::{
-    Error,
-    crypto::aws_lc_rs::sign::any_supported_type,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-    sign::CertifiedKey,
-};
+use rustls::{Error, crypto::aws_lc_rs::sign::any_supported_type, sign::CertifiedKey};
 
 /// Parses a certificate chain and its key. Unlike rustls, this accepts X.509 version 1, which
 /// `openssl x509 -req` issues without extensions: only the database has to verify the certificate.
 pub(super) fn parse(pem: &[u8]) -> Result<CertifiedKey, &'static str> {
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let chain = chain.ok().filter(|chain| !chain.is_empty());
-    let (chain, key) = chain
-        .zip(PrivateKeyDer::from_pem_slice(pem).ok())
+    let (chain, key) = Some(tenure_pem::intact_certificates(pem))
+        .filter(|chain| !chain.is_empty())
+        .zip(tenure_pem::private_key(pem).ok())
         .ok_or("expected a certificate and its key in PEM")?;
     let key = any_supported_type(&key)
         .map_err(|_| "the key must be an RSA key of at least 2048 bits, ECDSA or Ed25519")?;

@@ -17,12 +17,9 @@ use hyper_util::{
     client::legacy::{Client, connect::capture_connection},
     rt::{TokioExecutor, TokioTimer},
 };
-use rustls::{
-    ClientConfig,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-};
+use rustls::ClientConfig;
 use tenure_core::outbound::HttpsRequest;
-use tenure_tls::{ServerVerifier, client_config_builder, without_byte_order_marks};
+use tenure_tls::{ServerVerifier, client_config_builder};
 use tenure_url::HttpUrl;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
@@ -188,11 +185,10 @@ impl HttpClient {
             let Some((certificate, key)) = identity else {
                 return Ok(config.with_no_client_auth());
             };
-            let chain = CertificateDer::pem_slice_iter(&without_byte_order_marks(certificate))
-                .collect::<Result<_, _>>()
+            let chain = tenure_pem::certificates(certificate)
                 .map_err(|error| format!("invalid client certificate: {error}"))?;
-            let key = PrivateKeyDer::from_pem_slice(&Zeroizing::new(without_byte_order_marks(key)))
-                .map_err(|_| "the client key is not a private key in PEM".to_owned())?;
+            let key = tenure_pem::private_key(key)
+                .map_err(|error| format!("invalid client key: {error}"))?;
             config
                 .with_client_auth_cert(chain, key)
                 .map_err(|error| format!("invalid client certificate or key: {error}"))
@@ -257,7 +253,7 @@ impl HttpClient {
             return Ok(client.clone());
         }
         let tls = || {
-            let verifier = ServerVerifier::new(ca_certs.as_bytes())?;
+            let verifier = ServerVerifier::from_stored(ca_certs)?;
             Ok(client_config_builder(verifier)?.with_no_client_auth())
         };
         let client = Self::new(&url, policy, tls, None)?;

@@ -16,7 +16,7 @@ use rustls::{
         WebPkiSupportedAlgorithms, aws_lc_rs::default_provider, verify_tls12_signature,
         verify_tls13_signature,
     },
-    pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
+    pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
 };
 
@@ -36,24 +36,43 @@ impl ServerVerifier {
     /// Creates a verifier that trusts the CA certificates in `pem`, or the system's if it is empty.
     ///
     /// # Errors
-    /// There is no usable certificate.
+    /// A certificate is damaged, or there is none.
     pub fn new(pem: &[u8]) -> Result<Self, String> {
-        let trusted = match pem {
-            [] => rustls_native_certs::load_native_certs().certs,
-            pem => CertificateDer::pem_slice_iter(&without_byte_order_marks(pem))
-                .collect::<Result<_, _>>()
-                .map_err(|error| format!("invalid CA certificate: {error}"))?,
-        };
+        if pem.is_empty() {
+            return Self::trusting(rustls_native_certs::load_native_certs().certs);
+        }
 
+        let trusted = tenure_pem::certificates(pem)
+            .map_err(|error| format!("invalid CA certificate: {error}"))?;
+        for (certificate, number) in trusted.iter().zip(1_usize..) {
+            webpki::anchor_from_trusted_cert(certificate).map_err(|error| {
+                format!("invalid CA certificate: PEM certificate {number} is malformed: {error}")
+            })?;
+        }
+
+        Self::trusting(trusted)
+    }
+
+    /// Like [`Self::new`], for a mount's stored configuration, in which a damaged certificate must
+    /// not disable the others.
+    ///
+    /// # Errors
+    /// There is no usable certificate.
+    pub fn from_stored(pem: &str) -> Result<Self, String> {
+        Self::new(pem.as_bytes()).or_else(|error| {
+            Self::trusting(tenure_pem::intact_certificates(pem.as_bytes())).or(Err(error))
+        })
+    }
+
+    fn trusting(trusted: Vec<CertificateDer<'static>>) -> Result<Self, String> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
         let provider = Arc::new(default_provider());
         let algorithms = provider.signature_verification_algorithms;
         let standard = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
-        let standard = standard.build().map_err(|_| match pem {
-            [] => "no CA certificates are available to verify the server",
-            _ => "invalid CA certificate: the PEM text contains no usable certificate",
-        })?;
+        let standard = standard
+            .build()
+            .map_err(|_| "no CA certificates are available to verify the server")?;
 
         Ok(Self {
             standard: Some(standard),
@@ -81,14 +100,6 @@ impl ServerVerifier {
             ..self
         }
     }
-}
-
-/// Removes byte order marks from PEM text. The parser silently skips a block that follows one, and
-/// concatenated files can have several.
-pub fn without_byte_order_marks(pem: &[u8]) -> Vec<u8> {
-    String::from_utf8_lossy(pem)
-        .replace('\u{feff}', "")
-        .into_bytes()
 }
 
 /// Starts a TLS client configuration. The caller adds a client certificate, if any.
@@ -249,5 +260,20 @@ mod tests {
     #[test]
     fn text_without_certificates_does_not_select_the_system_store() {
         assert!(ServerVerifier::new(b"/etc/ca.crt").is_err());
+    }
+
+    #[test]
+    fn every_ca_of_a_joined_file_is_trusted_and_a_damaged_one_is_reported() {
+        let (first, second) = (self_signed(4000), self_signed(4000));
+        let joined = first.pem().trim_end().to_owned() + &second.pem();
+        assert!(accepts(&joined, &first, "server.test"));
+        assert!(accepts(&joined, &second, "server.test"));
+
+        let not_x509 = tenure_pem::encode(tenure_pem::CERTIFICATE, &[0x30, 0]);
+        for damaged in [joined.replacen("-----", "", 1), not_x509 + &joined] {
+            assert!(ServerVerifier::new(damaged.as_bytes()).is_err());
+            assert!(ServerVerifier::from_stored(&damaged).is_ok());
+        }
+        assert!(ServerVerifier::from_stored("/etc/ca.crt").is_err());
     }
 }

@@ -27,9 +27,7 @@ pub(super) struct Bundle(Vec<pem::Block>);
 impl Bundle {
     /// Returns `None` if a block is malformed or cut off.
     pub fn decode(text: &str) -> Option<Self> {
-        let mut blocks = pem::decode(text)?;
-        blocks.retain(|block| block.label == pem::CERTIFICATE);
-        Some(Self(blocks))
+        pem::read_stored(text, |label| label == pem::CERTIFICATE).map(Self)
     }
 
     /// Returns `None` if a certificate is malformed.

@@ -68,8 +68,8 @@ pub(crate) fn parse_file(file: &CrlFile) -> Option<ParsedCrl> {
         Some(crl) => vec![crl.der],
         None => {
             text = String::from_utf8_lossy(&file.content);
-            blocks = pem::decode(&text)?;
-            // A block whose start is cut off may be a CRL.
+            blocks = pem::decode(&text).ok()?;
+            // A CRL that is commented out must not be taken to revoke nothing.
             if blocks.len() != text.matches("-----END ").count() {
                 return None;
             }

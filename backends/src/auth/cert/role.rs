@@ -17,6 +17,7 @@ use crate::{
     limits::{CERT_METADATA_EXTENSIONS_MAX, CERT_TRUSTED_MAX},
     records::Record,
     request::{Request, Scope},
+    x509::pem,
     x509::rollback,
 };
 
@@ -127,9 +128,20 @@ pub(super) fn check_certificates(field: &Field, text: &str) -> Result<(), Reques
         Some(all) if all.len() > CERT_TRUSTED_MAX => {
             format!("must contain at most {CERT_TRUSTED_MAX} certificates")
         }
-        Some(all) if !all.is_empty() => return Ok(()),
+        Some(all) if !all.is_empty() => return check_labels(field, text, all.len()),
         _ => "failed to parse certificate: it must be a PEM-encoded X.509 certificate".to_owned(),
     };
+    Err(RequestError::argument(field.name, problem))
+}
+
+/// Checks that `text` has no certificates besides the `used` ones that a [`Bundle`] reads.
+fn check_labels(field: &Field, text: &str, used: usize) -> Result<(), RequestError> {
+    if pem::read(field, text, |label| label.ends_with(pem::CERTIFICATE))?.len() == used {
+        return Ok(());
+    }
+
+    let problem =
+        "each certificate must start with BEGIN CERTIFICATE; convert it with openssl x509";
     Err(RequestError::argument(field.name, problem))
 }
 

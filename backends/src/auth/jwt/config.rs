@@ -278,7 +278,7 @@ impl Config {
 fn check_public_keys(entries: &[String]) -> Result<(), RequestError> {
     let mut count = 0;
     for (index, entry) in entries.iter().enumerate() {
-        let keys = PublicKey::from_pem(entry);
+        let keys = PublicKey::from_pem(entry).filter(|_| tenure_pem::decode(entry).is_ok());
         count += keys.as_ref().map_or(0, Vec::len);
         let problem = match keys {
             _ if count > JWT_KEYS_MAX => format!("must contain at most {JWT_KEYS_MAX} keys"),

@@ -119,7 +119,9 @@ fn check_keys(field: &Field, keys: Vec<String>) -> Result<Vec<String>, RequestEr
         let problem = format!("must contain at most {KUBERNETES_KEYS_MAX} keys");
         return Err(RequestError::argument(field.name, problem));
     }
-    if signature::pem_blocks(&keys).any(|pem| signature::parse_public_key(pem).is_none()) {
+    let is_valid =
+        |pem| signature::parse_public_key(pem).is_some() && tenure_pem::decode(pem).is_ok();
+    if !signature::pem_blocks(&keys).all(is_valid) {
         let problem =
             "must contain only PEM-encoded RSA, ECDSA or Ed25519 public keys or certificates";
         return Err(RequestError::argument(field.name, problem));

@@ -1,6 +1,5 @@
 //! The LDAP auth configuration and its validation.
 
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use tenure_core::{cluster_version, request_error::RequestError, types::ClusterVersion};
 
 use crate::{
@@ -18,6 +17,7 @@ use crate::{
     records::Record,
     request::{Request, Scope},
     secret_bytes::SecretBytes,
+    x509::pem::check_certificates,
     x509::pinning,
 };
 
@@ -173,17 +173,6 @@ fn check_urls(field: &Field, text: String) -> Result<String, RequestError> {
     require(field, parse_urls(&text).is_some(), text, &problem)
 }
 
-fn has_certificates(pem: &str) -> bool {
-    let pem = pem.replace('\u{feff}', "");
-    let blocks: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-    blocks.is_ok_and(|blocks| !blocks.is_empty())
-}
-
-fn check_certificates(field: &Field, pem: String) -> Result<String, RequestError> {
-    let is_valid = pem.is_empty() || has_certificates(&pem);
-    require(field, is_valid, pem, "must be PEM-encoded certificates")
-}
-
 fn check_tls_version(field: &Field, version: String) -> Result<String, RequestError> {
     match version.as_str() {
         "tls10" | "tls11" | TLS12 | TLS13 => Ok(version),
@@ -274,7 +263,7 @@ impl Config {
 
         let fields = Self::FIELD;
         check_certificates(&fields.client_tls_cert, certificate.clone())?;
-        if !key.is_empty() && PrivateKeyDer::from_pem_slice(key).is_err() {
+        if !key.is_empty() && tenure_pem::private_key(key).is_err() {
             let problem = "must be an unencrypted PEM key";
             return Err(RequestError::argument(fields.client_tls_key.name, problem));
         }

@@ -155,7 +155,8 @@ fn an_unlimited_or_large_pool_is_capped_and_reads_back_as_written() {
 #[test]
 fn a_separate_private_key_is_used_and_never_returned() {
     let mut cluster = database_cluster();
-    let data = json!({"tls_certificate": "certificate", "private_key": "canary-key"});
+    let certificate = tenure_pem::encode(tenure_pem::CERTIFICATE, &[0x30, 0]);
+    let data = json!({"tls_certificate": certificate, "private_key": "canary-key"});
     cluster.write("db/config/pg", data).unwrap();
     assert!(
         !cluster
@@ -172,7 +173,10 @@ fn a_separate_private_key_is_used_and_never_returned() {
         else {
             panic!("not a PostgreSQL user");
         };
-        assert_eq!(server.certificate.expose(), "certificate\ncanary-key");
+        assert_eq!(
+            *server.certificate.expose(),
+            format!("{certificate}\ncanary-key")
+        );
         assert_eq!(user.issuing_path, "db/creds/app");
         let txn = Default::default();
         Ok::<_, RequestError>(tenure_core::token::Plan { txn, response: () })

@@ -35,11 +35,12 @@ fn only_other_plugins_need_cluster_version_3() {
 #[test]
 fn mysql_settings_read_back_as_written() {
     let mut cluster = database_cluster();
+    let certificate = tenure_pem::encode(tenure_pem::CERTIFICATE, &[0x30, 0]);
     let details = json!({
         "connection_url": "{{username}}:{{password}}@tcp(db:3306)/shop?tls=true",
         "username": "admin",
         "username_template": "{{random 80}}",
-        "tls_ca": "certificates",
+        "tls_ca": certificate,
         "tls_server_name": "db.example.com",
         "max_open_connections": 2,
         "max_idle_connections": 1,
@@ -48,12 +49,18 @@ fn mysql_settings_read_back_as_written() {
     let mut fields = details.clone();
     fields["plugin_name"] = json!("mysql-legacy-database-plugin");
     fields["password"] = json!("canary");
-    fields["tls_certificate_key"] = json!("canary");
+    fields["tls_certificate_key"] = json!(format!("{certificate}canary"));
     cluster.write("db/config/new", fields).unwrap();
     cluster.write("db/config/new", json!({})).unwrap();
     let data = cluster.read("db/config/new").unwrap();
     assert_eq!(data["plugin_name"], "mysql-legacy-database-plugin");
     assert_eq!(data["connection_details"], details);
+
+    for field in ["tls_ca", "tls_certificate_key"] {
+        let damaged = certificate.replacen("-----", "", 1) + &certificate;
+        let error = cluster.write("db/config/new", json!({ field: damaged }));
+        assert!(error.unwrap_err().to_string().contains("no valid BEGIN"));
+    }
 }
 
 #[test]

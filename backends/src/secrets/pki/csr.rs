@@ -38,9 +38,9 @@ fn invalid(problem: impl std::fmt::Display) -> RequestError {
 /// Returns the DER encoding of the first CSR in the request.
 pub(super) fn read(request: &Request<'_>) -> Result<Vec<u8>, RequestError> {
     let text = Zeroizing::new(request.text(&CSR)?.unwrap_or_default());
-    let blocks = pem::decode(&text).unwrap_or_default();
     // Java and Windows write "NEW CERTIFICATE REQUEST".
-    let block = blocks.iter().find(|block| block.label.ends_with(LABEL));
+    let blocks = pem::read(&CSR, &text, |label| label.ends_with(LABEL))?;
+    let block = blocks.first();
     let block = block.ok_or_else(|| invalid("must be a PEM block of type CERTIFICATE REQUEST"))?;
     if block.der.len() > PKI_CERTIFICATE_BYTES_MAX {
         return Err(invalid(format!(

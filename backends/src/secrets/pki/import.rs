@@ -115,8 +115,9 @@ impl Bundle {
     pub fn read(request: &Request<'_>, field: &Field) -> Result<Self, RequestError> {
         let invalid = |problem: &str| RequestError::argument(field.name, problem);
         let text = Zeroizing::new(request.text(field)?.unwrap_or_default());
-        let blocks =
-            pem::decode(&text).ok_or_else(|| invalid("has a malformed or incomplete PEM block"))?;
+        let blocks = pem::decode(&text).map_err(|error| {
+            invalid(&format!("has a malformed or incomplete PEM block: {error}"))
+        })?;
 
         let mut bundle = Self::default();
         for (block, number) in blocks.into_iter().zip(1_usize..) {

@@ -143,8 +143,7 @@ pub(super) fn import(
     text: &str,
 ) -> Result<KeyPair, RequestError> {
     let invalid = |problem| Err(RequestError::argument(field.name, problem));
-    let mut blocks = pem::decode(text).unwrap_or_default();
-    blocks.retain(|block| block.label.ends_with("PRIVATE KEY"));
+    let blocks = pem::read(field, text, |label| label.ends_with("PRIVATE KEY"))?;
     let [block] = &blocks[..] else {
         return invalid("must contain one private key; send the file's contents, not its name");
     };

@@ -293,7 +293,7 @@ fn parse_version(key_type: KeyType, convergent: bool, entry: &Object<'_>) -> Opt
 
 /// Converts an ECDSA or RSA key from the format of the `export` endpoint.
 fn parse_pem_key(key_type: KeyType, text: &str) -> Option<SecretBytes> {
-    let der = pem::decode(text)?.into_iter().next()?.der;
+    let der = pem::decode(text).ok()?.into_iter().next()?.der;
     let pkcs8 = match key_type.curve() {
         Some(curve) => {
             let pair = EcdsaKeyPair::from_private_key_der(curve.sign_asn1, &der).ok()?;

@@ -5,6 +5,7 @@ from __future__ import annotations
 import codecs
 import contextlib
 import os
+import re
 import ssl
 import sys
 import tempfile
@@ -41,9 +42,16 @@ def read_pem(path: StrPath, label: str) -> bytes:
     if "-----BEGIN" in str(path):
         raise ConfigError("a certificate or key must be the path of a file, not its content")
     text = read_text(f"the {label.lower()}", path)
-    if f"{label}-----" not in text:
+    text = re.sub(r"(?m)^[ \t]*#.*", "", text)
+    markers = re.findall(rf"-----(BEGIN|END) [A-Z0-9 ]*{label}-----", text)
+    if not markers:
         raise ConfigError(f"{path} contains no PEM {label.lower()}")
-    return "".join(f"{line.strip()}\n" for line in text.splitlines()).encode()
+    if markers != ["BEGIN", "END"] * (len(markers) // 2):
+        raise ConfigError(f"{path} has an incomplete PEM {label.lower()}")
+
+    # TLS libraries skip or reject a block whose marker shares its line, as in joined files.
+    lines = re.sub(r"-----(BEGIN|END) [A-Z0-9 ]+-----", r"\n\g<0>\n", text).splitlines()
+    return "".join(f"{line.strip()}\n" for line in lines if line.strip()).encode()
 
 
 def load_identity(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:

@@ -148,7 +148,7 @@ fn tls_config(server: &LdapServer) -> Result<ClientConfig, String> {
         .into_iter()
         .flatten()
         .collect();
-    let verifier = ServerVerifier::new(server.ca_certificates.as_bytes())?;
+    let verifier = ServerVerifier::from_stored(&server.ca_certificates)?;
     let builder = client_config_builder_with_versions(verifier, &versions)?;
     if server.client_identity.is_empty() {
         return Ok(builder.with_no_client_auth());

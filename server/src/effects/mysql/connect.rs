@@ -12,13 +12,9 @@ use std::{
 };
 
 use mysql_async::{ClientIdentity, Conn, DriverError, Error, OptsBuilder, SslOpts};
-use rustls::{
-    RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject},
-};
+use rustls::{RootCertStore, pki_types::CertificateDer};
 use tenure_backends::mysql_url::Address;
 use tenure_backends::{NodeAccess, NodeResource, database::DatabaseServer};
-use tenure_tls::without_byte_order_marks;
 use tokio::{
     net::lookup_host,
     task::JoinSet,
@@ -156,13 +152,11 @@ fn tls_options(server: &DatabaseServer, host: &str) -> Result<SslOpts, String> {
         roots.retain(is_valid);
         roots
     } else {
-        let pem = without_byte_order_marks(server.ca_certificates.as_bytes());
-        let roots = CertificateDer::pem_slice_iter(&pem)
-            .collect::<Result<Vec<_>, _>>()
-            .ok();
-        roots
-            .filter(|roots| !roots.is_empty() && roots.iter().all(is_valid))
-            .ok_or("tls_ca: expected certificates in PEM")?
+        Some(tenure_pem::intact_certificates(
+            server.ca_certificates.as_bytes(),
+        ))
+        .filter(|roots| !roots.is_empty() && roots.iter().all(is_valid))
+        .ok_or("tls_ca: expected certificates in PEM")?
     };
 
     let name = match server.tls_server_name.as_str() {
@@ -179,17 +173,21 @@ fn tls_options(server: &DatabaseServer, host: &str) -> Result<SslOpts, String> {
 /// Returns the client certificate, if any. It is checked here, because `mysql_async` would report
 /// its faults like those of the server's certificate.
 fn client_identity(server: &DatabaseServer) -> Result<Option<ClientIdentity>, String> {
-    let pem = without_byte_order_marks(server.certificate.expose().as_bytes());
+    let pem = server.certificate.expose().as_bytes();
     if pem.is_empty() {
         return Ok(None);
     }
-    let identity = client_certificate::parse(&pem)
+    let identity = client_certificate::parse(pem)
         .map_err(|problem| format!("tls_certificate_key: {problem}"))?;
     if client_certificate::is_old_version(&identity) {
         let problem = "tls_certificate_key: MySQL connections need an X.509 version 3 certificate; \
              issue it again with an extension, such as extendedKeyUsage=clientAuth";
         return Err(problem.to_owned());
     }
+
+    let pem = tenure_pem::identity(&identity.cert, pem)
+        .map_err(|error| format!("tls_certificate_key: {error}"))?;
+    let pem = pem.as_bytes().to_vec();
     Ok(Some(ClientIdentity::new(pem.clone().into(), pem.into())))
 }
 

@@ -4,9 +4,8 @@ use std::{path::Path, sync::Arc};
 
 use rustls::{ClientConfig, sign::SingleCertAndKey};
 use tenure_backends::{NodeAccess, NodeResource, database::DatabaseServer};
-use tenure_tls::{ServerVerifier, client_config_builder_with_versions, without_byte_order_marks};
+use tenure_tls::{ServerVerifier, client_config_builder_with_versions};
 use tokio::io::AsyncReadExt;
-use zeroize::Zeroizing;
 
 use super::address::{Address, TlsMode};
 use crate::{effects::client_certificate, limits::DATABASE_CA_FILE_BYTES_MAX};
@@ -22,7 +21,7 @@ pub(super) async fn client_config(
         }
         _ => server.ca_certificates.clone(),
     };
-    let mut verifier = ServerVerifier::new(ca.as_bytes())?;
+    let mut verifier = ServerVerifier::from_stored(&ca)?;
     // Anyone can get a certificate from a public CA, so with the system's CAs the host name is
     // always verified.
     if !ca.is_empty() && address.tls != TlsMode::VerifyFull {
@@ -30,13 +29,11 @@ pub(super) async fn client_config(
     }
 
     let builder = client_config_builder_with_versions(verifier, &address.tls_versions)?;
-    let identity = Zeroizing::new(without_byte_order_marks(
-        server.certificate.expose().as_bytes(),
-    ));
+    let identity = server.certificate.expose().as_bytes();
     let mut config = if identity.is_empty() {
         builder.with_no_client_auth()
     } else {
-        let identity = client_certificate::parse(&identity)
+        let identity = client_certificate::parse(identity)
             .map_err(|problem| format!("tls_certificate: {problem}"))?;
         builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
     };

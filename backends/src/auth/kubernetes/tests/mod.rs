@@ -288,7 +288,7 @@ fn reviewer_token_and_ca_default_to_pod() {
         sent_credentials(&mut cluster),
         ("Bearer two".into(), "ca of two".into())
     );
-    let ca = "-----BEGIN CERTIFICATE-----";
+    let ca = "-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----";
     let config = json!({ "kubernetes_host": "k8s", "kubernetes_ca_cert": ca });
     cluster.write(CONFIG, config).unwrap();
     assert_eq!(

@@ -22,6 +22,7 @@ use crate::{
     password_policy,
     request::{Request, Scope},
     secrets::database::{change::rotation_pending_error, settings, unsupported, username},
+    x509::pem,
     x509::{pinning, rollback},
 };
 
@@ -83,6 +84,23 @@ fn check_rollback(
     rollback::check_client_certificate(request, &connection.tls_certificate)
 }
 
+/// Rejects a damaged certificate in the request, which a connection would skip.
+fn check_certificates(request: &Request<'_>, connection: &Connection) -> Result<(), RequestError> {
+    let fields = Connection::FIELD;
+
+    for (field, text) in [
+        (fields.tls_ca, &connection.tls_ca),
+        (fields.tls_certificate, &connection.tls_certificate),
+        (fields.tls_certificate_key, &connection.tls_certificate),
+    ] {
+        if request.is_given(&field) {
+            pem::check_certificates(&field, text.clone())?;
+        }
+    }
+
+    Ok(())
+}
+
 pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     let fields = Connection::FIELD;
@@ -100,6 +118,7 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
     connection.update(request)?;
     connection.check_template(request)?;
+    check_certificates(request, &connection)?;
     check_rollback(request, &connection, &old_url)?;
     pinning::check(request, &connection.tls_ca, &old_ca)?;
     let mut warnings = Vec::from_iter(connection.update_pool_size(request)?);

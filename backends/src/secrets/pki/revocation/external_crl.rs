@@ -142,7 +142,9 @@ fn combine(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let invalid = |problem| RequestError::argument(CRLS.name, problem);
     let malformed = || invalid("must be one or more CRLs in PEM");
     let texts = request.statements(&CRLS)?.unwrap_or_default();
-    let blocks = pem::decode(&texts.join("\n")).filter(|blocks| !blocks.is_empty());
+    let blocks = pem::decode(&texts.join("\n"))
+        .ok()
+        .filter(|blocks| !blocks.is_empty());
     let blocks = blocks.ok_or_else(malformed)?;
 
     let mut earliest = BTreeMap::new();

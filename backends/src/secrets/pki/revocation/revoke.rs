@@ -194,8 +194,10 @@ fn requested_certificate(
     };
 
     let invalid = |problem| RequestError::argument(CERTIFICATE.name, problem);
-    let blocks = pem::decode(text.expose()).unwrap_or_default();
-    let block = blocks.iter().find(|block| block.label == pem::CERTIFICATE);
+    let blocks = pem::read(&CERTIFICATE, text.expose(), |label| {
+        label == pem::CERTIFICATE
+    })?;
+    let block = blocks.first();
     let der = block.ok_or_else(|| invalid("must be a certificate in PEM"))?;
     let der = der.der.to_vec();
     let certificate = Certificate::parse(&der);
@@ -223,10 +225,9 @@ fn revoke(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 fn revoke_with_key(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let text = request.secret(&PRIVATE_KEY)?;
-    let blocks = text.and_then(|text| pem::decode(text.expose()));
-    let mut blocks = blocks.iter().flatten();
-    let block = blocks.find(|block| block.label.ends_with("PRIVATE KEY"));
-    let key = block.and_then(|block| KeyPair::parse(&block.der));
+    let text = text.as_ref().map_or("", |text| text.expose().as_str());
+    let blocks = pem::read(&PRIVATE_KEY, text, |label| label.ends_with("PRIVATE KEY"))?;
+    let key = blocks.first().and_then(|block| KeyPair::parse(&block.der));
     let problem = "must be an unencrypted private key in PEM";
     let key = key.ok_or_else(|| RequestError::argument(PRIVATE_KEY.name, problem))?;
     revoke_requested(request, Some(key.public_key()?))
