@@ -85,6 +85,7 @@ struct Tasks {
 /// See [`RunError`].
 pub fn serve(options: &Options) -> Result<u8, RunError> {
     let config = AgentConfig::load(options, &Environment::from_process())?;
+    config.require_work()?;
     template::validate(&config.template).map_err(RunError::Template)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

@@ -97,6 +97,34 @@ impl AgentConfig {
         draft.read(file, document)?;
         draft.finish(options, env)
     }
+
+    /// Checks that the agent would have an effect. A login may spend a single-use credential, and a
+    /// service would take the agent's success to mean that its secrets are there.
+    ///
+    /// # Errors
+    /// There is nothing to write, and no request to forward.
+    pub(crate) fn require_work(&self) -> Result<(), ConfigError> {
+        let has_sink = self.auto_auth.iter().any(|auth| !auth.sinks.is_empty());
+        if has_sink || !self.template.is_empty() {
+            return Ok(());
+        }
+
+        if self.exit_after_auth {
+            return Err(ConfigError::Missing {
+                key: "exit_after_auth",
+                problem: "the agent has nothing to write; add a sink or a template",
+            });
+        }
+
+        if self.proxy.listeners.iter().all(|one| one.metrics_only) {
+            return Err(ConfigError::Missing {
+                key: "-config",
+                problem: "the agent has nothing to do; add a sink, a template or a listener",
+            });
+        }
+
+        Ok(())
+    }
 }
 
 /// Reads a base64-encoded configuration from the environment, as injected pods use (`inject`).

@@ -234,3 +234,31 @@ fn a_wrapped_token_cannot_be_used_for_requests() {
         "{warnings:?}"
     );
 }
+
+#[test]
+fn an_agent_must_have_something_to_do() {
+    const LOGIN: &str = r#"auto_auth { method "kubernetes" { config = { role = "a" } } }"#;
+    const TEMPLATE: &str = r#"template { contents = "a" destination = "/a" }"#;
+    const LISTENER: &str = r#"listener "tcp" { address = "127.0.0.1:8100" tls_disable = true }"#;
+    const METRICS: &str =
+        r#"listener "tcp" { address = "127.0.0.1:8100" tls_disable = true role = "metrics_only" }"#;
+    const USES_TOKEN: &str = "api_proxy { use_auto_auth_token = true }";
+    const EXITS: &str = "exit_after_auth = true";
+
+    for (stanzas, has_work) in [
+        (&[][..], false),
+        (&[LOGIN], false),
+        (&[LOGIN, EXITS], false),
+        (&[LOGIN, METRICS], false),
+        (&[LOGIN, USES_TOKEN], false),
+        (&[LOGIN, LISTENER, USES_TOKEN, EXITS], false),
+        (&[LOGIN, LISTENER, USES_TOKEN], true),
+        (&[LOGIN, TEMPLATE, EXITS], true),
+        (&[BASE_CONFIG, EXITS], true),
+        (&[LOGIN, LISTENER], true),
+        (&[LISTENER], true),
+    ] {
+        let config = load(&stanzas.join("\n"), &empty_env()).unwrap();
+        assert_eq!(config.require_work().is_ok(), has_work, "{stanzas:?}");
+    }
+}

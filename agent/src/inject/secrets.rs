@@ -95,7 +95,10 @@ impl<'a> SecretFile<'a> {
     /// Returns the file's `template` stanza.
     pub(super) fn template(&self, annotations: &Annotations<'_>) -> Value {
         let annotation_value = |annotation| annotations.pod_value(annotation, Some(self.name));
-        let mut template = json!({ "destination": self.path, "create_dest_dirs": true });
+        // The pod's containers usually run as other users than the agent.
+        let mode = annotations.for_secret(&table::PERMS, self.name);
+        let mut template =
+            json!({ "destination": self.path, "create_dest_dirs": true, "perms": mode });
         let is_custom = match (
             annotation_value(&table::TEMPLATE),
             annotation_value(&table::TEMPLATE_FILE),
@@ -119,14 +122,16 @@ impl<'a> SecretFile<'a> {
             ("left_delimiter", &table::LEFT_DELIMITER, is_custom),
             ("right_delimiter", &table::RIGHT_DELIMITER, is_custom),
             ("command", &table::COMMAND, true),
-            ("perms", &table::PERMS, true),
         ] {
             if let Some(value) = annotation_value(annotation).filter(|_| applies) {
                 template[key] = value.into();
             }
         }
-        if annotations.flag_for_secret(&table::ERROR_ON_MISSING_KEY, self.name) {
-            template["error_on_missing_key"] = true.into();
+
+        // A default template names no key, and must print a response whose fields may be null.
+        if annotation_value(&table::ERROR_ON_MISSING_KEY).is_some() || !is_custom {
+            let is_error = annotations.flag_for_secret(&table::ERROR_ON_MISSING_KEY, self.name);
+            template["error_on_missing_key"] = is_error.into();
         }
 
         template

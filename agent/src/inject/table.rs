@@ -47,8 +47,9 @@ annotations! {
         "Left delimiter of template actions.");
     RIGHT_DELIMITER = per_secret("agent-template-right-delim", Text, "}}",
         "Right delimiter of template actions.");
-    ERROR_ON_MISSING_KEY = per_secret("error-on-missing-key", Flag, "false",
-        "Fail instead of writing the file if the template uses a key that the secret lacks.");
+    ERROR_ON_MISSING_KEY = per_secret("error-on-missing-key", Flag, "",
+        "By default, a template fails if it prints a key that the secret lacks. With `true`, even \
+         testing for the key fails. With `false`, the key is rendered as `<no value>`.");
     SECRET_VOLUME_PATH = global_or_per_secret("secret-volume-path", Text, "/vault/secrets",
         "Directory of the in-memory secrets volume. With `-NAME`, applies to that file only.");
     PRESERVE_SECRET_CASE = global_or_per_secret("preserve-secret-case", Flag, "false",

@@ -35,8 +35,8 @@ const AGENT_LISTENER_KEYS: &[ConfigKey] = &[
         "require_request_header",
         ValueType::Flag,
         default_false,
-        "Reject requests without the `X-Vault-Request: true` header. Web pages and \
-         redirects cannot set it, so this protects against SSRF. Metrics need no header.",
+        "Reject requests without the `X-Vault-Request: true` header. A redirect \
+         cannot set it, so this protects against SSRF. Metrics need no header.",
     ),
     key(
         "role",

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderMap, Method, Request, Response, header};
+use http::{Method, Request, Response};
 use http_body_util::BodyExt;
 use tenure_client::{PROBE_HEADER, proto, remove_connection_headers};
 use tenure_edge::listen::{
@@ -21,11 +21,10 @@ use tonic_health::server::HealthReporter;
 use tracing::{debug, info};
 
 use super::config::{AgentListener, ProxyConfig, TokenUse};
+use super::web_pages::{self, has_request_header};
 use super::{LOG, Proxy, api, errors as reply, grpc};
 use crate::session::Sessions;
 
-/// The SSRF protection header, which web pages and redirects cannot set.
-const REQUEST_HEADER: &str = "x-vault-request";
 /// The snapshot endpoint, whose response is streamed.
 const SNAPSHOT: &str = "/v1/sys/storage/raft/snapshot";
 const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
@@ -52,6 +51,7 @@ struct Gate {
     proxy: Proxy,
     metrics: Arc<Metrics>,
     requires_header: bool,
+    requires_local_host: bool,
     metrics_only: bool,
     quit: Option<CancellationToken>,
 }
@@ -195,16 +195,14 @@ impl Gate {
             proxy: proxy.clone(),
             metrics: Arc::clone(metrics),
             requires_header: listener.requires_header,
+            requires_local_host: web_pages::requires_local_host(&listener.edge),
             metrics_only: listener.metrics_only,
             quit: listener.enable_quit.then(|| quit.clone()),
         }
     }
 
     async fn handle(&self, mut request: Request<Body>) -> Response<Body> {
-        // CORS does not apply to WebSockets, so a web page could otherwise use the agent's token.
-        let headers = request.headers();
-        if headers.contains_key(header::UPGRADE) && headers.contains_key(header::ORIGIN) {
-            let message = "the agent does not accept connection upgrades from web pages";
+        if let Some(message) = web_pages::rejection(&request, self.requires_local_host) {
             let status = error_status(
                 Code::PermissionDenied,
                 "PERMISSION_DENIED",
@@ -265,12 +263,6 @@ impl Gate {
     }
 }
 
-/// As in Vault, the header must appear exactly once, with the value `true`.
-fn has_request_header(headers: &HeaderMap) -> bool {
-    let mut values = headers.get_all(REQUEST_HEADER).iter();
-    values.next().is_some_and(|value| value == "true") && values.next().is_none()
-}
-
 /// Reads a request's size-limited body. Like the cluster, ignores the body of other methods than
 /// POST, PUT and PATCH.
 async fn read_body(request: Request<Body>) -> Result<Request<Bytes>, Status> {
@@ -288,6 +280,7 @@ async fn read_body(request: Request<Body>) -> Result<Request<Bytes>, Status> {
 mod tests {
     use tokio::sync::watch;
 
+    use super::web_pages::REQUEST_HEADER;
     use super::*;
     use crate::testing::unreachable_client;
 
@@ -302,6 +295,7 @@ mod tests {
             proxy,
             metrics,
             requires_header: true,
+            requires_local_host: true,
             metrics_only: false,
             quit: None,
         }
@@ -348,5 +342,16 @@ mod tests {
         // The cluster would not see the content type, so this is handled as HTTP, not gRPC.
         let response = gate.handle(request.body(Body::empty()).unwrap()).await;
         assert_eq!(response.status(), 412);
+    }
+
+    #[tokio::test]
+    async fn a_web_page_is_rejected() {
+        let request = Request::get("/v1/secret/a")
+            .header(REQUEST_HEADER, "true")
+            .header("host", "pages.test:8100");
+
+        let response = gate().handle(request.body(Body::empty()).unwrap()).await;
+
+        assert_eq!(response.status(), 403);
     }
 }

@@ -15,6 +15,7 @@ mod paths;
 mod plan;
 mod relogin;
 mod request_token;
+mod web_pages;
 
 use std::collections::HashSet;
 use std::sync::Arc;

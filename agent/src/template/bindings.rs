@@ -107,7 +107,7 @@ impl Bindings {
         for (prefix, query) in &self.secrets {
             for (field, value) in data(query)
                 .iter()
-                .filter(|(_, value)| **value != Value::Nil)
+                .filter(|(_, value)| **value != Value::NULL)
             {
                 let name = format!("{prefix}{field}");
                 if self.fields.iter().any(|(explicit, ..)| *explicit == name) {
@@ -135,7 +135,7 @@ impl Bindings {
             let data = data(query);
             let value = data
                 .get(field.as_str())
-                .filter(|value| **value != Value::Nil)
+                .filter(|value| **value != Value::NULL)
                 .ok_or_else(|| format!("{query}: the secret has no field {field:?}"))?;
             let value = to_value(name, value).map_err(|problem| format!("{query}: {problem}"))?;
             variables.insert(name.clone(), value);

@@ -13,7 +13,7 @@ use tenure_edge::config::{
 
 use super::command::Command;
 use super::keys;
-use super::language::TemplateOptions;
+use super::language::{MissingKeys, TemplateOptions};
 use crate::limits::{
     TEMPLATE_ATTEMPTS, TEMPLATE_COMMAND_MS, TEMPLATE_CONNECTIONS, TEMPLATE_INTERVAL_MS,
 };
@@ -244,10 +244,15 @@ fn parse_body(section: &mut Section) -> Result<TemplateBody, ConfigError> {
 
     let left = value(section.parse("left_delimiter", as_string)?);
     let right = value(section.parse("right_delimiter", as_string)?);
+    let missing_keys = match value(section.parse("error_on_missing_key", as_bool)?) {
+        Some(true) => MissingKeys::Rejected,
+        None => MissingKeys::Testable,
+        Some(false) => MissingKeys::Printable,
+    };
     let rules = TemplateOptions {
         left,
         right,
-        strict: section.flag("error_on_missing_key")?,
+        missing_keys,
         denied: value(section.parse("function_denylist", name_list)?).unwrap_or_default(),
         sandbox: value(section.parse("sandbox_path", path)?),
         destination: None,

@@ -216,7 +216,7 @@ impl<U: Upstream> Fetcher<U> {
                 if !errors.is_empty() {
                     tracing::warn!(target: LOG, path, errors, "the path cannot be listed; rendering it as empty");
                 }
-                Value::Nil
+                Value::NULL
             }
             _ => reply.into_body()?,
         };
@@ -241,7 +241,7 @@ impl<U: Upstream> Fetcher<U> {
         let status = response.status();
         let body = match json::parse_response(response.body()) {
             Some(body) => body,
-            None if status == StatusCode::NO_CONTENT || !status.is_success() => Value::Nil,
+            None if status == StatusCode::NO_CONTENT || !status.is_success() => Value::NULL,
             None => {
                 return Err("the response is not valid JSON, or is nested too deeply".to_owned());
             }

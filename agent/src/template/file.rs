@@ -13,8 +13,8 @@ use super::config::Destination;
 use super::language::ExtraFile;
 use crate::atomic_file;
 
-/// Default mode of a new file, as in Vault Agent.
-const DEFAULT_MODE: u32 = 0o644;
+/// Mode of a new file before the umask is applied.
+const DEFAULT_MODE: u32 = 0o640;
 /// Mode of a new directory before the umask is applied, as in Vault Agent.
 const DIRECTORY_MODE: u32 = 0o755;
 
@@ -49,10 +49,10 @@ pub(super) fn write(destination: &Destination, text: &[u8]) -> io::Result<bool> 
             .create(dir)?;
     }
 
-    let mode = destination
-        .mode
-        .or(existing.as_ref().map(permission_bits))
-        .unwrap_or(DEFAULT_MODE);
+    let mode = match destination.mode.or(existing.as_ref().map(permission_bits)) {
+        Some(mode) => mode,
+        None => atomic_file::reduced_by_umask(&destination.path, DEFAULT_MODE)?,
+    };
     atomic_file::replace(&destination.path, text, mode, |new| {
         set_owner(new, destination, existing.as_ref())?;
         if destination.backup && existing.is_some() && !is_same {
@@ -169,7 +169,9 @@ mod tests {
         let mut target = destination(dir.path().join("a/b/file"));
         let mode = |path: &Path| fs::metadata(path).unwrap().mode() & 0o7777;
         assert!(write(&target, b"one").unwrap());
-        assert_eq!(mode(&target.path), 0o644);
+        let ordinary = dir.path().join("ordinary");
+        fs::write(&ordinary, "").unwrap();
+        assert_eq!(mode(&target.path), mode(&ordinary) & 0o640);
         assert!(!write(&target, b"one").unwrap());
 
         // An existing mode is preserved unless the template sets one.

@@ -50,8 +50,9 @@ const RIGHT: ConfigKey = key(
 const STRICT: ConfigKey = key(
     "error_on_missing_key",
     ValueType::Flag,
-    default_false,
-    "Treat a missing key as an error instead of rendering `<no value>`.",
+    || "only printing a missing key is an error".into(),
+    "With `true`, even testing for a missing key is an error. With `false`, the key is rendered \
+     as `<no value>`, which replaces a working file.",
 );
 const FATAL: ConfigKey = key(
     "error_fatal",
@@ -89,7 +90,7 @@ pub const TEMPLATE: KeyTable = KeyTable {
         key(
             "perms",
             ValueType::Text("[file mode](agent.md#file-modes), such as `\"0640\"`"),
-            || "the existing mode, or 0644 for a new file".into(),
+            || "the existing mode, or for a new file 0640, reduced by the umask".into(),
             "Mode of the file.",
         ),
         key(

@@ -62,7 +62,7 @@ const WRAP_INFO: &[Field] = &[
     ("CreationTime", "creation_time", |time| {
         time.as_str()
             .and_then(Time::from_rfc3339)
-            .map_or(Value::Nil, Value::Time)
+            .map_or(Value::NULL, Value::Time)
     }),
     ("WrappedAccessor", "wrapped_accessor", string),
 ];
@@ -101,7 +101,7 @@ fn map(value: Value) -> Map {
 fn to_struct(type_name: &'static str, fields: &[Field], object: &Value) -> Value {
     let field = |(name, key, convert): &Field| (*name, convert(lookup(object, &[key])));
     match object {
-        Value::Nil => Value::Nil,
+        Value::Nil(_) => Value::NULL,
         _ => Value::new_struct(type_name, fields.iter().map(field).collect()),
     }
 }
@@ -110,7 +110,7 @@ fn to_struct(type_name: &'static str, fields: &[Field], object: &Value) -> Value
 pub(super) fn lookup(value: &Value, path: &[&str]) -> Value {
     path.iter()
         .try_fold(value.clone(), |value, name| value.field(name))
-        .unwrap_or(Value::Nil)
+        .unwrap_or(Value::NULL)
 }
 
 /// Converts a response body to the result of `secret`.
@@ -185,7 +185,7 @@ impl Fetched {
     pub fn switches_user(&self, old: &Value) -> bool {
         let field = |secret: &Value, name: &str| lookup(secret, &["Data", name]);
 
-        field(&self.value, "last_vault_rotation") != Value::Nil
+        field(&self.value, "last_vault_rotation") != Value::NULL
             && field(&self.value, "username") != field(old, "username")
     }
 

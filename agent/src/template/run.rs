@@ -292,9 +292,8 @@ impl<U: Upstream> Renderer<U> {
             }
 
             job.first_change_at = None;
-            let lines = rendering.missing_value_lines;
-            if !lines.is_empty() && rendering.output.is_ok() {
-                tracing::warn!(target: LOG, ?lines, "{}: a missing key is rendered as <no value>; set error_on_missing_key to make this an error", job.name);
+            if let Some(warning) = rendering.warning {
+                tracing::warn!(target: LOG, "{}: {warning}; it is rendered because error_on_missing_key is false", job.name);
             }
 
             let written = match rendering.output {

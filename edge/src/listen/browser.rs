@@ -128,7 +128,7 @@ fn hide_client_certificates<T>(request: &mut Request<T>) {
 
 /// Returns whether a browser made the request for a page of another origin. Pages can neither set
 /// nor remove the headers that tell, and other clients send none of them.
-fn is_cross_origin<T>(request: &Request<T>) -> bool {
+pub fn is_cross_origin<T>(request: &Request<T>) -> bool {
     static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
     let headers = request.headers();
     // The browser's own comparison also holds behind a proxy that rewrites the host. Browsers send

@@ -27,7 +27,7 @@ use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 pub use accept::DrainOutcome;
-pub use browser::GrpcWebTranslator;
+pub use browser::{GrpcWebTranslator, is_cross_origin};
 pub use conn::{ConnInfo, HealthWatchSlot};
 pub use layers::{
     BodyBudget, BoxedService, Deadline, Edge, LimitedStream, OperatorMatcher, RequestId,

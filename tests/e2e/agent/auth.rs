@@ -240,7 +240,10 @@ fn an_agent_logs_in_by_each_method() {
 
         // With `exit_on_err`, a failed login makes the agent exit with an error.
         std::fs::write(dir.join("password"), "guessed")?;
-        let config = r#"auto_auth { method "userpass" { exit_on_err = true config = { username = "ann" password_file_path = "password" } } }"#;
+        let config = r#"auto_auth {
+          method "userpass" { exit_on_err = true config = { username = "ann" password_file_path = "password" } }
+          sink "file" { config = { path = "refused-token" } }
+        }"#;
         let mut agent = Agent::start(scenario, &cluster, "refused", config)?;
         let exit = agent.wait_exit()?;
         let log = agent.log()?;

@@ -33,11 +33,18 @@ fn grpc_web_and_websockets_are_not_forwarded() {
             revoke.await?.must_be(415)?;
         }
         let mut http = Http::plain(address, "").await?;
-        // The first origin is the agent's own, as it is after DNS rebinding.
-        for origin in ["http://a", "https://other.test", "null"] {
+        // The first origin is the agent's own.
+        for origin in ["http://localhost", "https://other.test", "null"] {
             let headers = format!("{HANDSHAKE}origin: {origin}\r\n");
             http.send("GET", "/v1/auth/token/lookup-self", &headers, "").await?.must_be(403)?;
         }
+
+        // A form of another site, and a page whose own name resolves to loopback.
+        let form = "origin: https://other.test\r\n";
+        http.send("POST", "/v1/auth/token/revoke-self", form, "").await?.must_be(403)?;
+        let rebound = b"GET /v1/auth/token/lookup-self HTTP/1.1\r\nhost: other.test\r\n\r\n";
+        http.send_raw(rebound, false).await?.must_be(403)?;
+
         let response = http.send("GET", TARGET, HANDSHAKE, "").await?.must_be(400)?;
         ensure!(response.body.contains("does not relay WebSockets"), "{response:?}");
         http.request("GET", "auth/token/lookup-self", "").await?.must_be(200)?;

@@ -225,7 +225,7 @@ impl Http {
             body => format!("content-length: {}\r\n", body.len()),
         };
         let request =
-            format!("{method} {target} HTTP/1.1\r\nhost: a\r\n{headers}{length}\r\n{body}");
+            format!("{method} {target} HTTP/1.1\r\nhost: localhost\r\n{headers}{length}\r\n{body}");
         self.send_raw(request.as_bytes(), method == "HEAD").await
     }
 
@@ -244,7 +244,7 @@ impl Http {
     pub async fn send_head(&mut self, method: &str, target: &str, headers: &str) -> TestResult {
         let token = self.token.clone().unwrap_or_default();
         let head = format!(
-            "{method} {target} HTTP/1.1\r\nhost: a\r\nx-vault-token: {token}\r\n{headers}\r\n"
+            "{method} {target} HTTP/1.1\r\nhost: localhost\r\nx-vault-token: {token}\r\n{headers}\r\n"
         );
         Ok(self.stream.write_all(head.as_bytes()).await?)
     }

@@ -179,6 +179,9 @@ fn injection_matches_vaults_injector() {
                 "create_dest_dirs": true,
                 "contents": "{{ with secret \"database/creds/orders\" }}{{ range $k, $v := .Data }}\
                              {{ $k }}: {{ $v }}\n{{ end }}{{ end }}",
+                // Vault Agent's defaults, which Tenure's agent does not share.
+                "perms": "0644",
+                "error_on_missing_key": false,
             }],
             "template_config": { "exit_on_retry_failure": true },
         })

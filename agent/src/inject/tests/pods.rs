@@ -63,6 +63,7 @@ fn assert_config_loads(result: &ReviewResult) {
         );
         let config = AgentConfig::load(&Options::default(), &env).unwrap();
         assert_eq!(config.warnings, Vec::<String>::new());
+        config.require_work().unwrap();
         assert_eq!(config.exit_after_auth, name == "vault-agent-init");
     }
 }
@@ -162,6 +163,7 @@ fn pod_with_most_annotations() {
             "create_dest_dirs": true,
             "contents": "{{ with secret \"kv/api\" }}{{ .Data | toJSON }}\n{{ end }}",
             "error_on_missing_key": true,
+            "perms": "0644",
         },
         {
             "destination": "/vault/secrets/db",
@@ -174,6 +176,7 @@ fn pod_with_most_annotations() {
             "destination": "/vault/secrets/tls/all.pem",
             "create_dest_dirs": true,
             "source": "/vault/custom/tls.tmpl",
+            "perms": "0644",
             "left_delimiter": "<<",
             "right_delimiter": ">>",
         },

@@ -119,7 +119,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
 ];
 
 fn last(_: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
-    Ok(args.0.last().cloned().unwrap_or(Value::Nil))
+    Ok(args.0.last().cloned().unwrap_or(Value::NULL))
 }
 
 fn equals_any(_: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
@@ -167,8 +167,8 @@ fn escape_query(_: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
 
 fn is_equal(left: &Value, right: &Value) -> Result<bool, String> {
     match (left, right) {
-        (Value::Nil, _)
-        | (_, Value::Nil)
+        (Value::Nil(_), _)
+        | (_, Value::Nil(_))
         | (Value::Bool(_), Value::Bool(_))
         | (Value::Time(_), Value::Time(_)) => Ok(left == right),
         _ => Ok(compare(left, right)? == Some(Ordering::Equal)),
@@ -212,7 +212,7 @@ fn index(container: &Value, args: Args<'_>, at: usize) -> FunctionResult {
             let byte = bytes::from_text(text).get(position()?).copied();
             byte.map(|byte| Value::Int(byte.into()))
         }
-        Value::Nil => return Err("cannot index a missing value".to_owned()),
+        Value::Nil(absence) => return Err(format!("cannot index: {absence}")),
         other => return Err(format!("cannot index type {}", other.type_name())),
     };
     element.ok_or_else(|| "index out of range".to_owned())
@@ -251,7 +251,7 @@ fn print(values: &[Value]) -> String {
 /// Returns the arguments as an action would print them.
 fn printable(args: Args<'_>) -> String {
     let values = args.0.iter().map(|value| match value {
-        Value::Nil => Value::from("<no value>"),
+        Value::Nil(_) => Value::from("<no value>"),
         value => value.clone(),
     });
     print(&values.collect::<Vec<_>>())

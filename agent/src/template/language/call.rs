@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use super::absence::AcceptedNil;
 use super::bytes;
 use super::pass::RenderPass;
 use super::value::{Map, Value};
@@ -22,6 +23,7 @@ pub struct Function {
     /// The minimum and maximum number of arguments.
     arity: (usize, usize),
     is_shallow: bool,
+    accepted_nil: AcceptedNil,
     run: fn(&RenderPass<'_>, Args<'_>) -> FunctionResult,
 }
 
@@ -40,6 +42,7 @@ pub(super) const fn function(
         about,
         arity,
         is_shallow: false,
+        accepted_nil: AcceptedNil::Neither,
         run,
     }
 }
@@ -54,6 +57,18 @@ impl Function {
     /// checked. This keeps a lookup in a large map cheap.
     pub(super) const fn shallow(mut self) -> Self {
         self.is_shallow = true;
+        self.accepts_missing()
+    }
+
+    /// Declares that the function tests a missing argument or passes it on, and never prints it.
+    pub(super) const fn accepts_missing(mut self) -> Self {
+        self.accepted_nil = AcceptedNil::Both;
+        self
+    }
+
+    /// Declares that the function's result represents a `null` argument faithfully.
+    pub(super) const fn accepts_null(mut self) -> Self {
+        self.accepted_nil = AcceptedNil::Null;
         self
     }
 
@@ -79,6 +94,17 @@ impl Function {
             // A byte that is not UTF-8 takes four in a string.
             check_length(text.chars().count())?;
         }
+
+        // A list or a map still holds its nil elements, which count once it is printed.
+        if !matches!(
+            result,
+            Value::Nil(_) | Value::Bool(_) | Value::List(_) | Value::Map(_)
+        ) {
+            for value in values {
+                pass.record_printed(value, self.accepted_nil);
+            }
+        }
+
         Ok(result)
     }
 }
@@ -106,7 +132,7 @@ impl<'a> Args<'a> {
 
     /// Returns the argument at `at`. A piped value is the last argument.
     pub(super) fn value(self, at: usize) -> &'a Value {
-        self.0.get(at).unwrap_or(&Value::Nil)
+        self.0.get(at).unwrap_or(&Value::NULL)
     }
 
     pub(super) fn from(self, at: usize) -> &'a [Value] {
@@ -116,7 +142,7 @@ impl<'a> Args<'a> {
     pub(super) fn mismatch(self, at: usize, expected: &str) -> String {
         let position = at + 1;
         match self.value(at) {
-            Value::Nil => format!("argument {position} is missing; expected {expected}"),
+            Value::Nil(absence) => format!("argument {position} must be {expected}, but {absence}"),
             other => format!(
                 "argument {position} must be {expected}, not {}",
                 other.type_name()
@@ -127,7 +153,7 @@ impl<'a> Args<'a> {
     pub(super) fn text(self, at: usize) -> Result<Cow<'a, str>, String> {
         match self.value(at) {
             Value::String(text) | Value::Number(text) => Ok(Cow::Borrowed(text)),
-            Value::Nil | Value::List(_) | Value::Map(_) | Value::Struct(_) => {
+            Value::Nil(_) | Value::List(_) | Value::Map(_) | Value::Struct(_) => {
                 Err(self.mismatch(at, "a string"))
             }
             scalar => Ok(Cow::Owned(scalar.to_string())),
@@ -165,7 +191,7 @@ impl<'a> Args<'a> {
     pub(super) fn list(self, at: usize) -> Result<&'a [Value], String> {
         match self.value(at) {
             Value::List(list) => Ok(list),
-            Value::Nil => Ok(&[]),
+            Value::Nil(_) => Ok(&[]),
             _ => Err(self.mismatch(at, "a list")),
         }
     }
@@ -174,7 +200,7 @@ impl<'a> Args<'a> {
     pub(super) fn map(self, at: usize) -> Result<Map, String> {
         match self.value(at) {
             Value::Map(map) => Ok(map.clone()),
-            Value::Nil => Ok(Map::default()),
+            Value::Nil(_) => Ok(Map::default()),
             _ => Err(self.mismatch(at, "a map")),
         }
     }

@@ -19,6 +19,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "Encodes a value as single-line JSON, escaping `<`, `>` and `&`.",
         |_, args| text(json::write(args.value(0), false, true)?),
     )
+    .accepts_null()
     .alias(&["sprig_toJson", "sprig_mustToJson"]),
     function(
         "toJSONPretty",
@@ -26,6 +27,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "Like `toJSON`, but indented.",
         |_, args| text(json::write(args.value(0), true, true)?),
     )
+    .accepts_null()
     .alias(&["sprig_toPrettyJson", "sprig_mustToPrettyJson"]),
     function(
         "toUnescapedJSON",
@@ -33,16 +35,19 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "Encodes a value as single-line JSON, without escaping `<`, `>` and `&`.",
         |_, args| text(json::write(args.value(0), false, false)?),
     )
+    .accepts_null()
     .alias(&["sprig_toRawJson", "sprig_mustToRawJson"]),
     function(
         "toUnescapedJSONPretty",
         (1, 1),
         "Like `toUnescapedJSON`, but indented.",
         |_, args| text(json::write(args.value(0), true, false)?),
-    ),
+    )
+    .accepts_null(),
     function("toYAML", (1, 1), "Encodes a value as YAML.", |_, args| {
         text(yaml::write(&to_document(args.value(0))?))
-    }),
+    })
+    .accepts_null(),
     function(
         "toTOML",
         (1, 1),
@@ -159,7 +164,7 @@ fn parse_document(
 /// Converts a value to the plain data that the YAML and TOML encoders take.
 fn to_document(value: &Value) -> Result<gotmpl::Value, String> {
     Ok(match value.to_numeric().as_ref().unwrap_or(value) {
-        Value::Nil => gotmpl::Value::Nil,
+        Value::Nil(_) => gotmpl::Value::Nil,
         Value::Bool(value) => gotmpl::Value::Bool(*value),
         Value::Int(number) => gotmpl::Value::Int(*number),
         Value::Uint(number) => gotmpl::Value::Uint(*number),

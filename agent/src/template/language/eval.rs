@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use gotmpl::parse::{BranchNode, CommandNode, Expr, ListNode, Node, Number, PipeNode, SmolStr};
 
+use super::absence::AcceptedNil;
 use super::functions;
+use super::options::MissingKeys;
 use super::pass::RenderPass;
 use super::value::Value;
 use crate::limits::{TEMPLATE_DEPTH_MAX, TEMPLATE_ITERATIONS_MAX, TEMPLATE_OUTPUT_BYTES_MAX};
@@ -93,7 +95,7 @@ impl Evaluator<'_> {
                 self.pass.line.set(call.pos.line);
                 let data = match &call.pipe {
                     Some(pipe) => self.pipeline(pipe, dot)?,
-                    None => Value::Nil,
+                    None => Value::NULL,
                 };
                 self.write(&execute(self.pass, &call.name, &data)?)?;
             }
@@ -108,11 +110,9 @@ impl Evaluator<'_> {
 
     fn print(&mut self, value: &Value) -> Result<(), String> {
         value.check_size()?;
+        self.pass.record_printed(value, AcceptedNil::Neither);
         match value {
-            Value::Nil => {
-                self.pass.record_missing_value();
-                self.write("<no value>")
-            }
+            Value::Nil(_) => self.write("<no value>"),
             value => self.write(&value.to_string()),
         }
     }
@@ -130,7 +130,8 @@ impl Evaluator<'_> {
     /// Executes `if`, or `with` if `sets_dot` is true.
     fn branch(&mut self, branch: &BranchNode, dot: &Value, sets_dot: bool) -> Result<Flow, String> {
         let scope = self.variables.len();
-        let value = self.pipeline(&branch.pipe, dot)?;
+        let is_test = !sets_dot && branch.pipe.decl.is_empty();
+        let value = self.pipeline_or_test(&branch.pipe, dot, is_test)?;
         let flow = match (value.is_truthy(), &branch.else_body) {
             (true, _) => self.block(&branch.body, if sets_dot { &value } else { dot })?,
             (false, Some(body)) => self.block(body, dot)?,
@@ -152,9 +153,10 @@ impl Evaluator<'_> {
         let items: Box<dyn Iterator<Item = (Value, Value)> + '_> = match &collection {
             Value::List(list) => Box::new((0..).map(Value::Int).zip(list.iter().cloned())),
             Value::Int(count) => Box::new((0..*count).map(|at| (Value::Int(at), Value::Int(at)))),
-            Value::Map(_) | Value::Nil => {
-                let keys = entries.keys().cloned().map(Value::String);
-                Box::new(keys.zip(entries.values().cloned()))
+            Value::Map(_) | Value::Nil(_) => {
+                Box::new(entries.iter().map(|(key, item)| {
+                    (Value::String(Arc::clone(key)), item.clone().with_key(key))
+                }))
             }
             other => {
                 return Err(format!(
@@ -203,11 +205,27 @@ impl Evaluator<'_> {
     }
 
     fn pipeline(&mut self, pipe: &PipeNode, dot: &Value) -> Result<Value, String> {
+        self.pipeline_or_test(pipe, dot, false)
+    }
+
+    /// Evaluates a pipeline. A missing value that it converts does not count as printed if `is_test`
+    /// is true, or if the result is a boolean.
+    fn pipeline_or_test(
+        &mut self,
+        pipe: &PipeNode,
+        dot: &Value,
+        is_test: bool,
+    ) -> Result<Value, String> {
+        let printed_before = self.pass.printed_absence.borrow().clone();
         let mut piped = None;
         for command in &pipe.commands {
             piped = Some(self.command(command, dot, piped)?);
         }
-        let value = piped.unwrap_or(Value::Nil);
+        let value = piped.unwrap_or(Value::NULL);
+        if is_test || matches!(value, Value::Bool(_)) {
+            self.pass.printed_absence.replace(printed_before);
+        }
+
         for name in &pipe.decl {
             if pipe.is_assign {
                 *self.variable(name)? = value.clone();
@@ -239,7 +257,15 @@ impl Evaluator<'_> {
             arguments.push(value);
         }
         arguments.extend(piped);
-        self.expression(first, dot, &arguments)
+        let value = self.expression(first, dot, &arguments)?;
+
+        // A computed key may be a secret, so errors name only a literal one.
+        Ok(match (first, rest.last()) {
+            (Expr::Identifier(_, name), Some(Expr::String(_, key))) if name == "index" => {
+                value.with_key(key)
+            }
+            _ => value,
+        })
     }
 
     fn expression(
@@ -261,7 +287,7 @@ impl Evaluator<'_> {
             Expr::Number(_, Number::Uint(number)) => (Value::Uint(*number), &[]),
             Expr::Number(_, Number::Float(number)) => (Value::Float(*number), &[]),
             Expr::Bool(_, value) => (Value::Bool(*value), &[]),
-            Expr::Nil(_) => (Value::Nil, &[]),
+            Expr::Nil(_) => (Value::NULL, &[]),
         };
 
         let Some((last, path)) = fields.split_last() else {
@@ -273,14 +299,18 @@ impl Evaluator<'_> {
 
         // As in Go, a chain that starts at a missing value is missing too, but a missing value in
         // the middle of a chain is an error. A secret that is not fetched yet is the former case.
-        if matches!(receiver, Value::Nil) && !self.pass.options.strict {
-            return Ok(Value::Nil);
+        if matches!(receiver, Value::Nil(_)) && !self.rejects_missing_keys() {
+            return Ok(receiver);
         }
 
         let receiver = path
             .iter()
             .try_fold(receiver, |value, name| self.field(value, name, &[]))?;
         self.field(receiver, last, arguments)
+    }
+
+    fn rejects_missing_keys(&self) -> bool {
+        self.pass.options.missing_keys == MissingKeys::Rejected
     }
 
     /// Reads a field or calls a method.
@@ -292,12 +322,12 @@ impl Evaluator<'_> {
         }
         match (receiver.field(name), &receiver) {
             _ if !arguments.is_empty() => Err(format!("{name} is not a method but has arguments")),
-            (Some(value), _) => Ok(value),
-            (None, Value::Map(_)) if self.pass.options.strict => {
+            (Some(value), _) => Ok(value.with_key(name)),
+            (None, Value::Map(_)) if self.rejects_missing_keys() => {
                 Err(format!("map has no entry for key: {name}"))
             }
-            (None, Value::Map(map)) => Ok(map.zero_value()),
-            (None, Value::Nil) => Err(format!("cannot read field {name} of a missing value")),
+            (None, Value::Map(map)) => Ok(map.zero_value().with_key(name)),
+            (None, Value::Nil(absence)) => Err(format!("cannot read field {name}: {absence}")),
             (None, other) => Err(format!("type {} has no field {name}", other.type_name())),
         }
     }

@@ -9,7 +9,7 @@ use crate::limits::TEMPLATE_VALUE_DEPTH_MAX;
 /// Converts a document that a template parsed to a template value.
 pub(super) fn read(value: &serde_json::Value) -> Value {
     match value {
-        serde_json::Value::Null => Value::Nil,
+        serde_json::Value::Null => Value::NULL,
         serde_json::Value::Bool(value) => Value::Bool(*value),
         serde_json::Value::Number(number) => number
             .as_i64()
@@ -61,7 +61,7 @@ fn read_exact(json: &str, depth: usize) -> Option<Value> {
         b'"' => Value::from(bytes::to_text(
             serde_json::from_str::<String>(json).ok()?.as_bytes(),
         )),
-        b'n' => Value::Nil,
+        b'n' => Value::NULL,
         b't' | b'f' => Value::Bool(json == "true"),
         _ => Value::Number(json.into()),
     })
@@ -92,7 +92,7 @@ struct Writer {
 impl Writer {
     fn value(&mut self, value: &Value, depth: usize) {
         match value {
-            Value::Nil => self.text.push_str("null"),
+            Value::Nil(_) => self.text.push_str("null"),
             Value::Float(number) => {
                 self.is_valid &= number.is_finite();
                 self.text.push_str(&float(*number));
@@ -110,7 +110,7 @@ impl Writer {
             Value::Struct(_) if let Some(text) = value.field("String") => self.value(&text, depth),
             Value::Struct(fields) => {
                 // Go encodes the empty lists of a response, which are nil slices, as null.
-                let null = Value::Nil;
+                let null = Value::NULL;
                 let fields = fields.fields.iter().map(|(name, value)| match value {
                     Value::List(list) if list.is_empty() => (*name, &null),
                     _ => (*name, value),

@@ -141,7 +141,7 @@ fn merge_into(
             (Some(Value::Map(old)), Value::Map(new)) => {
                 merge_into(pass, &old, new, overwrite, depth)?
             }
-            (_, Value::Nil) if !overwrite => {}
+            (_, Value::Nil(_)) if !overwrite => {}
             (Some(old), _) if old.is_truthy() && !overwrite => {}
             _ => pass.modify(target, |entries| {
                 drop(entries.insert(key.clone(), new.clone()))

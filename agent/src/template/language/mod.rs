@@ -2,6 +2,7 @@
 //! They record which secrets are missing, and the template is rendered again once those are
 //! fetched.
 
+mod absence;
 mod builtins;
 mod bytes;
 mod call;
@@ -38,7 +39,7 @@ use tenure_core::types::UnixMillis;
 
 pub(super) use self::bytes::from_text;
 pub use self::bytes::to_text;
-pub use self::options::TemplateOptions;
+pub use self::options::{MissingKeys, TemplateOptions};
 use self::pass::RenderPass;
 pub use self::pass::{ExtraFile, FetchedValues, Query};
 pub(super) use self::sources::pem_encoded;
@@ -64,8 +65,8 @@ pub struct Rendering {
     pub extra_files: Vec<ExtraFile>,
     /// The queries that the template made, even if it failed.
     pub queries: BTreeSet<Query>,
-    /// The lines that printed `<no value>`.
-    pub missing_value_lines: BTreeSet<usize>,
+    /// The first missing value that the output contains, if [`MissingKeys::Printable`] allows that.
+    pub warning: Option<String>,
 }
 
 impl Program {
@@ -119,21 +120,29 @@ impl Program {
             fetched_values,
             now,
         );
+        let located = |line, problem: String| format!("template: {}:{line}: {problem}", self.name);
 
-        let output = match pass.execute(&self.name, &Value::Nil) {
-            Ok(text) => Ok(bytes::from_text(&text)),
-            Err(problem) => Err(format!(
-                "template: {}:{}: {problem}",
-                self.name,
-                pass.line.get()
-            )),
-        };
+        let executed = pass.execute(&self.name, &Value::NULL);
+        let mut output = executed
+            .map(|text| bytes::from_text(&text))
+            .map_err(|problem| located(pass.line.get(), problem));
+
+        // The template has run to its end, so the leases of all its secrets are still renewed.
+        let mut warning = None;
+        if let (Ok(_), Some((line, absence))) = (&output, pass.printed_absence.take()) {
+            if self.options.missing_keys == MissingKeys::Printable {
+                warning = Some(located(line, absence.to_string()));
+            } else {
+                let advice = "if it is optional, test for it with if, or use sprig_default";
+                output = Err(located(line, format!("{absence}; {advice}")));
+            }
+        }
 
         Rendering {
             output,
             extra_files: pass.extra_files.take(),
             queries: pass.queries.take().into_keys().collect(),
-            missing_value_lines: pass.missing_value_lines.take(),
+            warning,
         }
     }
 

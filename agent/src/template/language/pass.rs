@@ -1,13 +1,14 @@
 //! The context of one rendering: the fetched values, and the queries that the template makes.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
 use gotmpl::parse::ListNode;
 use tenure_core::types::UnixMillis;
 
+use super::absence::{Absence, AcceptedNil};
 use super::options::TemplateOptions;
 use super::value::{Entries, Map, Value};
 
@@ -96,8 +97,8 @@ pub(super) struct RenderPass<'a> {
     pub line: Cell<usize>,
     pub depth: Cell<usize>,
     pub iterations: Cell<u64>,
-    /// The lines that printed `<no value>`.
-    pub missing_value_lines: RefCell<BTreeSet<usize>>,
+    /// The first nil value that was printed, with its line.
+    pub printed_absence: RefCell<Option<(usize, Absence)>>,
     /// The queries made so far, with this rendering's own copy of each value.
     pub queries: RefCell<FetchedValues>,
     /// The files that `writeToFile` has requested.
@@ -123,7 +124,7 @@ impl<'a> RenderPass<'a> {
             line: Cell::new(1),
             depth: Cell::default(),
             iterations: Cell::default(),
-            missing_value_lines: RefCell::default(),
+            printed_absence: RefCell::default(),
             queries: RefCell::default(),
             extra_files: RefCell::default(),
             execute,
@@ -142,14 +143,16 @@ impl<'a> RenderPass<'a> {
     pub fn query(&self, query: Query) -> Value {
         let fetched = self.fetched_values.get(&query);
         let mut queries = self.queries.borrow_mut();
-        let copy = || fetched.map_or(Value::Nil, Value::deep_copy);
+        let copy = || fetched.map_or(Value::NULL, Value::deep_copy);
         queries.entry(query).or_insert_with(copy).clone()
     }
 
-    pub fn record_missing_value(&self) {
-        self.missing_value_lines
-            .borrow_mut()
-            .insert(self.line.get());
+    /// Records that `value` is printed, or converted to something printable.
+    pub fn record_printed(&self, value: &Value, accepted: AcceptedNil) {
+        if let Some(absence) = value.find_absence(accepted) {
+            let mut first = self.printed_absence.borrow_mut();
+            first.get_or_insert((self.line.get(), absence));
+        }
     }
 
     /// Modifies a map in place.

@@ -127,7 +127,7 @@ impl<'a> Parser<'a> {
     fn number(&mut self) -> Result<Option<usize>, String> {
         self.argument_index()?;
         let digits = if self.skip('*') {
-            self.argument().unwrap_or(&Value::Nil).to_string()
+            self.argument().unwrap_or(&Value::NULL).to_string()
         } else {
             self.take_while(|character| character.is_ascii_digit())
                 .to_owned()
@@ -151,7 +151,7 @@ impl Directive<'_> {
             {
                 Err("%#v is not supported for lists and maps; use toJSON".to_owned())
             }
-            (verb, Value::Nil) if verb != 'v' => Ok(format!("%!{verb}(<nil>)")),
+            (verb, Value::Nil(_)) if verb != 'v' => Ok(format!("%!{verb}(<nil>)")),
             _ => Ok(self.format_scalars(value)),
         }
     }
@@ -182,7 +182,7 @@ impl Directive<'_> {
 
         let number = value.to_numeric();
         match (self.verb, value) {
-            (_, Value::Nil) | ('t' | 'v', Value::Bool(_)) => self.pad(&value.to_string()),
+            (_, Value::Nil(_)) | ('t' | 'v', Value::Bool(_)) => self.pad(&value.to_string()),
             ('v', _) if is_text && self.flags.contains('#') => self.pad(&quote(&truncated())),
             ('v', Value::Float(_)) if self.precision.is_some() => self.format_number('g', value),
             // Go rejects a number for `%s`. It is accepted here, as `parseJSON` returns integers.
@@ -241,7 +241,7 @@ impl Directive<'_> {
 
 fn with_type(value: &Value) -> String {
     match value {
-        Value::Nil => value.to_string(),
+        Value::Nil(_) => value.to_string(),
         _ => format!("{}={value}", value.type_name()),
     }
 }

@@ -18,7 +18,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "`scratch.Get \"name\"`: returns the key's value, or nil.",
         |pass, args| {
             let value = pass.scratch.get(&args.text(0)?);
-            Ok(value.unwrap_or(Value::Nil))
+            Ok(value.unwrap_or(Value::MISSING))
         },
     ),
     function(
@@ -26,25 +26,29 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (2, 2),
         "`scratch.Set \"name\" value`: sets the key. Produces no output.",
         |pass, args| set(pass, &pass.scratch, args, false),
-    ),
+    )
+    .accepts_missing(),
     function(
         "scratch.SetX",
         (2, 2),
         "Like `scratch.Set`, but does not overwrite an existing value.",
         |pass, args| set(pass, &pass.scratch, args, true),
-    ),
+    )
+    .accepts_missing(),
     function(
         "scratch.MapSet",
         (3, 3),
         "`scratch.MapSet \"name\" \"key\" value`: sets a key in the named map.",
         |pass, args| map_set(pass, args, false),
-    ),
+    )
+    .accepts_missing(),
     function(
         "scratch.MapSetX",
         (3, 3),
         "Like `scratch.MapSet`, but does not overwrite an existing value.",
         |pass, args| map_set(pass, args, true),
-    ),
+    )
+    .accepts_missing(),
     function(
         "scratch.MapValues",
         (1, 1),

@@ -117,7 +117,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "`executeTemplate \"name\" .`: renders a template created with `define`, and \
          returns the result as a string.",
         |pass, args| text(pass.execute(&args.text(0)?, args.value(1))?),
-    ),
+    )
+    .accepts_missing(),
 ];
 
 fn variable(name: &str) -> Option<String> {

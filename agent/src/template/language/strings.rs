@@ -117,7 +117,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (2, 2),
         "`join \",\" .`: joins a list into a string.",
         |_, args| join(&to_strings(args.list(1)?), &args.text(0)?),
-    ),
+    )
+    .accepts_null(),
     function(
         "indent",
         (2, 2),
@@ -129,7 +130,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
 /// Converts each element to a string, and omits nil.
 pub(super) fn to_strings(list: &[Value]) -> Vec<String> {
     list.iter()
-        .filter(|value| !matches!(value, Value::Nil))
+        .filter(|value| !matches!(value, Value::Nil(_)))
         .map(ToString::to_string)
         .collect()
 }

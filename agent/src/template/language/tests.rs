@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 use tenure_core::types::UnixMillis;
 
-use super::{FetchedValues, Program, Query, TemplateOptions, Value, functions, json};
+use super::{FetchedValues, MissingKeys, Program, Query, TemplateOptions, Value, functions, json};
 use crate::template::response::to_secret;
 
 /// The expected output of a template that must fail.
@@ -73,12 +73,16 @@ fn text(template: &str) -> Result<String, String> {
 #[test]
 fn output_matches_vault() {
     let cases = conformance("templates.txt");
+    let like_vault = TemplateOptions {
+        missing_keys: MissingKeys::Printable,
+        ..TemplateOptions::default()
+    };
     let mut wrong = Vec::new();
     let cases = cases.strip_suffix('\n').unwrap_or(&cases);
     for case in cases.split("\n=== ").skip(1) {
         let (name, rest) = case.split_once('\n').unwrap();
         let (template, expected) = rest.split_once("\n---\n").unwrap();
-        let output = text(template);
+        let output = render(template, &like_vault).map(|text| String::from_utf8(text).unwrap());
         if output.as_deref().unwrap_or(ERROR) != expected {
             wrong.push(format!(
                 "{name}\n  wanted {expected:?}\n  got    {output:?}"
@@ -110,7 +114,11 @@ fn missing_values_and_errors_name_their_line() {
             .render(&FetchedValues::new(), NOW)
     };
     let rendering = render("{{ $d := sprig_dict }}\n{{ $d.a }}\n{{ 1 }}\n{{ $d.b }}");
-    assert_eq!(rendering.missing_value_lines, [2, 4].into());
+    let error = rendering.output.unwrap_err();
+    assert!(
+        error.starts_with("template: t:2: the key \"a\" is missing"),
+        "{error}"
+    );
     let error = render("a\n{{ sprig_fail \"no key\" }}").output.unwrap_err();
     assert_eq!(error, "template: t:2: sprig_fail: no key");
 }
@@ -176,12 +184,99 @@ fn missing_key_is_an_error_in_strict_mode() {
     let mut rules = TemplateOptions {
         left: Some("<<".to_owned()),
         right: Some(">>".to_owned()),
+        missing_keys: MissingKeys::Printable,
         ..TemplateOptions::default()
     };
     assert_eq!(render(template, &rules).unwrap(), b"{{<no value>}}");
-    rules.strict = true;
+    rules.missing_keys = MissingKeys::Rejected;
     let error = render(template, &rules).unwrap_err();
     assert!(error.contains("no entry for key: nope"), "{error}");
+}
+
+/// Renders `actions` with the keys of a secret as the dot.
+fn with_secret(actions: &str) -> Result<String, String> {
+    text(
+        &[
+            "{{ with (secret \"secret/data/app\").Data.data }}",
+            actions,
+            "{{ end }}",
+        ]
+        .concat(),
+    )
+}
+
+#[test]
+fn printing_a_missing_key_is_an_error_that_names_it() {
+    for actions in [
+        "{{ .nope }}",
+        "{{ index . \"nope\" }}",
+        "{{ $x := .nope }}{{ $x.a }}",
+        "{{ or .other .nope }}",
+        "{{ .nope | toJSON }}",
+        "{{ .nope | toUpper }}",
+        "{{ .nope | urlquery }}",
+        "{{ .nope | sprig_quote }}",
+        "{{ .nope | sprig_int }}",
+        "{{ .nope | join \",\" }}",
+        "{{ with printf \"a:%s\" .nope }}{{ . }}{{ end }}",
+        "{{ sprig_dict \"password\" .nope | toYAML }}",
+        "{{ sprig_list .nope }}",
+        "{{ scratch.Set \"a\" .nope }}{{ scratch.Get \"a\" }}",
+        "{{ .nope }}{{ if true }}{{ end }}",
+    ] {
+        let error = with_secret(actions).unwrap_err();
+        assert!(
+            error.contains("the key \"nope\" is missing"),
+            "{actions}: {error}"
+        );
+    }
+
+    for actions in ["{{ .nothing }}", "{{ range . }}{{ print . }}{{ end }}"] {
+        let error = with_secret(actions).unwrap_err();
+        assert!(error.contains("the key \"nothing\" is null"), "{error}");
+    }
+
+    let error = with_secret("{{ index . .user }}").unwrap_err();
+    assert!(error.contains("a value is missing"), "{error}");
+}
+
+#[test]
+fn a_template_can_test_for_an_optional_key() {
+    for (actions, expected) in [
+        ("{{ if .nope }}a{{ else }}b{{ end }}", "b"),
+        (
+            "{{ with .nope }}{{ . }}{{ end }}{{ range .nope }}a{{ end }}",
+            "",
+        ),
+        ("{{ if sprig_int .nope }}a{{ end }}", ""),
+        ("{{ gt (sprig_int .nope) 0 }}", "false"),
+        ("{{ or .nope 1 }}{{ .nope | sprig_default 2 }}", "12"),
+        (
+            "{{ sprig_coalesce .nope 1 }}{{ sprig_ternary 1 2 .nope }}",
+            "12",
+        ),
+        ("{{ sprig_list .nope 1 | sprig_compact | toJSON }}", "[1]"),
+        ("{{ sprig_kindOf .nope }}", "invalid"),
+        ("{{ .nothing | toJSON }}", "null"),
+        (
+            "{{ sprig_pick . \"nothing\" | toJSON }}",
+            "{\"nothing\":null}",
+        ),
+    ] {
+        assert_eq!(with_secret(actions).as_deref(), Ok(expected), "{actions}");
+    }
+}
+
+/// Otherwise the agent would stop renewing a lease that the working file still holds.
+#[test]
+fn a_template_with_a_missing_key_still_uses_its_later_secrets() {
+    let template = "{{ (sprig_dict).a }}{{ with secret \"db/creds/a\" }}{{ end }}";
+    let program = Program::parse("t", template, &TemplateOptions::default()).unwrap();
+
+    let rendering = program.render(&FetchedValues::new(), NOW);
+
+    assert!(rendering.output.is_err());
+    assert_eq!(rendering.queries.len(), 1);
 }
 
 #[test]

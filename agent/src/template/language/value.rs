@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::absence::Absence;
 use super::time::Time;
 use crate::limits::{TEMPLATE_VALUE_DEPTH_MAX, TEMPLATE_VALUE_ELEMENTS_MAX};
 
@@ -11,7 +12,7 @@ use crate::limits::{TEMPLATE_VALUE_DEPTH_MAX, TEMPLATE_VALUE_ELEMENTS_MAX};
 #[derive(Clone, PartialEq)]
 pub enum Value {
     /// A missing value, or JSON's `null`.
-    Nil,
+    Nil(Absence),
     /// A boolean.
     Bool(bool),
     /// A signed integer.
@@ -80,7 +81,7 @@ impl Map {
         if self.only_strings {
             Value::from("")
         } else {
-            Value::Nil
+            Value::MISSING
         }
     }
 
@@ -171,7 +172,7 @@ impl Value {
     /// Returns whether `if` takes the value as true. A secret's number 0 is a non-empty string.
     pub(super) fn is_truthy(&self) -> bool {
         match self {
-            Self::Nil => false,
+            Self::Nil(_) => false,
             Self::Bool(value) => *value,
             Self::Int(number) => *number != 0,
             Self::Uint(number) => *number != 0,
@@ -186,7 +187,7 @@ impl Value {
     /// Returns the name of the Go type.
     pub(super) fn type_name(&self) -> &'static str {
         match self {
-            Self::Nil => "<nil>",
+            Self::Nil(_) => "<nil>",
             Self::Bool(_) => "bool",
             Self::Int(_) => "int",
             Self::Uint(_) => "uint64",
@@ -291,7 +292,7 @@ impl Value {
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Nil => f.write_str("<nil>"),
+            Self::Nil(_) => f.write_str("<nil>"),
             Self::Bool(value) => write!(f, "{value}"),
             Self::Int(number) => write!(f, "{number}"),
             Self::Uint(number) => write!(f, "{number}"),

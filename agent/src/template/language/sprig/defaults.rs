@@ -9,7 +9,8 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         (1, ANY),
         "`. | sprig_default \"x\"`: returns the default if the value is empty.",
         |_, args| Ok(args.value(usize::from(args.value(1).is_truthy())).clone()),
-    ),
+    )
+    .accepts_missing(),
     function(
         "sprig_empty",
         (1, 1),
@@ -26,9 +27,10 @@ pub(crate) const FUNCTIONS: &[Function] = &[
                 .iter()
                 .find(|item| item.is_truthy())
                 .cloned()
-                .unwrap_or(Value::Nil))
+                .unwrap_or(Value::MISSING))
         },
-    ),
+    )
+    .accepts_missing(),
     function(
         "sprig_all",
         (0, ANY),
@@ -50,7 +52,8 @@ pub(crate) const FUNCTIONS: &[Function] = &[
             Value::String(_) => Err(args.mismatch(2, "a boolean")),
             condition => Ok(args.value(usize::from(!condition.is_truthy())).clone()),
         },
-    ),
+    )
+    .accepts_missing(),
     function(
         "sprig_fail",
         (1, 1),
@@ -75,7 +78,8 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         (1, 1),
         "Returns a value's Go kind, such as `string`, `bool`, `slice`, `map` or `invalid`. A number in a secret is a `string`.",
         |_, args| text(kind(args.value(0))),
-    ),
+    )
+    .accepts_missing(),
     function(
         "sprig_kindIs",
         (2, 2),
@@ -87,7 +91,8 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         (1, 1),
         "Returns a value's Go type, such as `json.Number`.",
         |_, args| text(args.value(0).type_name()),
-    ),
+    )
+    .accepts_missing(),
     function(
         "sprig_typeIs",
         (2, 2),
@@ -110,7 +115,7 @@ pub(crate) const FUNCTIONS: &[Function] = &[
 
 fn kind(value: &Value) -> &'static str {
     match value {
-        Value::Nil => "invalid",
+        Value::Nil(_) => "invalid",
         Value::Number(_) => "string",
         Value::List(_) => "slice",
         Value::Map(_) => "map",

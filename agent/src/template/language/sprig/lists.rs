@@ -19,15 +19,17 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         "sprig_first",
         (1, 1),
         "Returns a list's first element.",
-        |_, args| Ok(args.list(0)?.first().cloned().unwrap_or(Value::Nil)),
+        |_, args| Ok(args.list(0)?.first().cloned().unwrap_or(Value::MISSING)),
     )
+    .accepts_missing()
     .alias(&["sprig_mustFirst"]),
     function(
         "sprig_last",
         (1, 1),
         "Returns a list's last element.",
-        |_, args| Ok(args.list(0)?.last().cloned().unwrap_or(Value::Nil)),
+        |_, args| Ok(args.list(0)?.last().cloned().unwrap_or(Value::MISSING)),
     )
+    .accepts_missing()
     .alias(&["sprig_mustLast"]),
     function(
         "sprig_rest",
@@ -125,7 +127,7 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         (1, 3),
         "`sprig_slice .List 1 3`: returns a part of a list.",
         |_, args| match args.list(0)? {
-            [] => Ok(Value::Nil),
+            [] => Ok(Value::NULL),
             items => list(
                 items
                     .get(slice_range(args, items.len())?)

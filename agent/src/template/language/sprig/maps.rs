@@ -22,7 +22,7 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         "sprig_fromJson",
         (1, 1),
         "Like `parseJSON`, but returns nil if the string is not valid JSON.",
-        |_, args| Ok(json::parse(&args.text(0)?).unwrap_or(Value::Nil)),
+        |_, args| Ok(json::parse(&args.text(0)?).unwrap_or(Value::NULL)),
     ),
     function(
         "sprig_get",
@@ -91,7 +91,8 @@ pub(crate) const FUNCTIONS: &[Function] = &[
             }
             Ok(value)
         },
-    ),
+    )
+    .accepts_missing(),
     function(
         "sprig_pluck",
         (1, ANY),

@@ -49,7 +49,8 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         (2, 2),
         "Like `join`, but also accepts a single value.",
         |_, args| join(&element_strings(args.value(1)), &args.text(0)?),
-    ),
+    )
+    .accepts_null(),
     function(
         "sprig_contains",
         (2, 2),
