@@ -7,11 +7,13 @@ import math
 import random
 import time
 from collections.abc import Callable
+from typing import Protocol
 from urllib.parse import urlsplit
 from weakref import WeakSet
 
 import grpc
 
+from ._cleanup import best_effort
 from ._errors import ConfigError
 from ._tls_files import TlsContent
 from ._version import __version__
@@ -46,6 +48,10 @@ class Traffic(enum.Enum):
     STREAMS = enum.auto()
 
 
+class Stream(Protocol):
+    def is_active(self) -> bool: ...
+
+
 class Connection:
     """A channel, and the calls that use it."""
 
@@ -53,7 +59,7 @@ class Connection:
         self.channel = channel
         # The calls in progress, including streams that are being opened.
         self.users = 0
-        self.streams: WeakSet[grpc.RpcContext] = WeakSet()
+        self.streams: WeakSet[Stream] = WeakSet()
         # Whether the last attempt of a unary call on this channel succeeded.
         self.is_responsive = False
         # The monotonic time until which the last check for namespace support can be reused.
@@ -70,7 +76,13 @@ class Connection:
             self.replaceable_at = time.monotonic() + CONNECT_TIMEOUT_S * random.uniform(1, 1.5)
 
     def is_idle(self) -> bool:
-        return not self.users and not any(stream.is_active() for stream in self.streams)
+        with best_effort("check whether a stream is active"):
+            return not self.users and not any(stream.is_active() for stream in self.streams)
+        return False
+
+    def close(self) -> None:
+        with best_effort("close a connection"):
+            self.channel.close()
 
 
 class Node:

@@ -19,6 +19,8 @@ from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
 
 import grpc
 
+from ._cleanup import cancel
+
 P = ParamSpec("P")
 T = TypeVar("T")
 
@@ -76,7 +78,7 @@ class _Asyncio:
         try:
             await completion(call)
         except asyncio.CancelledError:
-            call.cancel()
+            cancel(call)
             raise
         return call.result(), call
 

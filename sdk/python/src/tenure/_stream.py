@@ -11,7 +11,9 @@ from google.protobuf.message import Message
 from grpc import StatusCode
 
 from ._caller import Caller
+from ._cleanup import cancel
 from ._errors import ClosedError, InvalidTokenError, TenureError, UnavailableError, from_rpc_error
+from ._exclusive_stream import ExclusiveStream, is_cancellable
 from ._node import Connection, Traffic
 from ._runtime import BLOCKING, Signal, run
 from ._transport import ATTEMPT_TIMEOUT_S, Backoff, M, MisconfigurationCheck, may_retry
@@ -114,7 +116,7 @@ class ResumingStream(Generic[M]):
         self._closed.set()
         self._on_close.notify()
         if (call := self._call) is not None:
-            call.cancel()
+            cancel(call)
 
     def check_open(self) -> None:
         self._caller.transport.check_open()
@@ -126,7 +128,7 @@ class ResumingStream(Generic[M]):
         self.check_open()
         timed_out = threading.Event()
         try:
-            if self._call is None:
+            while self._call is None:
                 self._open(request, deadline)
             message = _read_with_timeout(self._call, timed_out)
         except grpc.RpcError as failure:
@@ -136,6 +138,8 @@ class ResumingStream(Generic[M]):
         except ValueError:
             # Another thread closed the channel.
             self.check_open()
+            if timed_out.is_set():
+                return None
             raise
         if message is None:
             # The server always closes with a status, so a clean close means that the node is gone.
@@ -143,23 +147,34 @@ class ResumingStream(Generic[M]):
         return message
 
     def _open(self, request: Message, deadline: float) -> None:
+        """Sets `_call`, unless the stream must be opened again on an exclusive connection."""
         transport = self._caller.transport
         token = self._login.info.token if self._login else self._caller.token
         namespace = self._caller.namespace
         node = self._node = transport.preferred()
+        is_exclusive = transport.needs_exclusive_streams
 
-        with transport.use(node, Traffic.STREAMS) as connection:
+        with transport.use(node, Traffic.STREAMS, is_exclusive) as connection:
             self._check_connection(connection, deadline)
 
             metadata = transport.metadata(token, namespace)
-            channel = connection.channel
-            method: grpc.UnaryStreamMultiCallable[bytes, bytes] = channel.unary_stream(self._path)
-            self._call = method(request.SerializeToString(), metadata=metadata)
-            connection.streams.add(self._call)
+            # On the wire, this is a server stream. OpenTelemetry wraps those in generators, but its
+            # recent releases leave a bidirectional stream cancellable.
+            method: Any = connection.channel.stream_stream(self._path)
+            call = method(iter([request.SerializeToString()]), metadata=metadata)
+            if is_exclusive:
+                call = ExclusiveStream(call, connection)
+            elif not is_cancellable(call):
+                # A generator has not started the call yet, and gRPC cancels an unreferenced one.
+                transport.needs_exclusive_streams = True
+                return
+
+            connection.streams.add(call)
+            self._call = call
 
         # `close` may have run before the call was stored.
         if self._closed.is_set():
-            self._call.cancel()
+            cancel(call)
 
     def _check_connection(self, connection: Connection, deadline: float) -> None:
         """Raises where a stream would hang: on a full or stalled connection, or without HTTP/2."""
@@ -181,11 +196,11 @@ class ResumingStream(Generic[M]):
 def _read_with_timeout(call: Any, timed_out: threading.Event) -> bytes | None:
     """Cancels the call if its next message is overdue. gRPC has no time limit for one message."""
 
-    def cancel() -> None:
+    def time_out() -> None:
         timed_out.set()
-        call.cancel()
+        cancel(call)
 
-    timer = threading.Timer(SILENCE_MAX_S, cancel)
+    timer = threading.Timer(SILENCE_MAX_S, time_out)
     timer.name = "tenure-silence"
     timer.daemon = True
     timer.start()

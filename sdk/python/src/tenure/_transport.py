@@ -21,6 +21,7 @@ from google.protobuf.message import DecodeError, Message
 from grpc import StatusCode
 
 from ._call import HEALTH_CHECK, Call
+from ._cleanup import cancel
 from ._errors import (
     ClosedError,
     ConfigError,
@@ -73,8 +74,10 @@ class Transport:
         self.nodes = [
             Node(address, tls.server_name, lambda: self._files.current()) for address in addresses
         ]
-        # Replaced connections, for as long as a call or a stream uses them.
+        # Replaced and exclusive connections, for as long as a call or a stream uses them.
         self._replaced: set[Connection] = set()
+        # Set once instrumentation has returned a stream that cannot be cancelled.
+        self.needs_exclusive_streams = False
         # Reentrant, because a signal handler may close the client.
         self._channels_lock = threading.RLock()
         self.closed = threading.Event()
@@ -97,7 +100,7 @@ class Transport:
         with self._channels_lock:
             current = [connection for n in self.nodes for connection in n.connections.values()]
             for connection in [*self._replaced, *current]:
-                connection.channel.close()
+                connection.close()
 
     def reload_client_certificate(self) -> None:
         """Makes later calls use new connections, if the client certificate has changed."""
@@ -143,14 +146,19 @@ class Transport:
                     node.connections[traffic] = node.create_connection(node.tls)
 
     @contextlib.contextmanager
-    def use(self, node: Node, traffic: Traffic) -> Iterator[Connection]:
+    def use(self, node: Node, traffic: Traffic, is_exclusive: bool = False) -> Iterator[Connection]:
         """Yields a node's connection for one attempt, which includes the checks before a call.
 
-        Afterwards, closes the replaced connections that are idle.
+        An exclusive connection is new, and no other attempt uses it. Afterwards, closes the
+        replaced and exclusive connections that are idle.
         """
         self.update_channel(node)
         with self._channels_lock:
             connection = node.connections[traffic]
+            if is_exclusive:
+                self.check_open()
+                connection = node.create_connection(node.tls)
+                self._replaced.add(connection)
             connection.add_user()
 
         try:
@@ -162,7 +170,7 @@ class Transport:
                 self._replaced -= idle
 
             for replaced in idle:
-                replaced.channel.close()
+                replaced.close()
 
     def check_open(self) -> None:
         if self.closed.is_set():
@@ -193,7 +201,7 @@ class Transport:
                     # Another thread may have closed the channel.
                     with contextlib.suppress(ValueError):
                         check: Any = connection.channel.unary_unary(HEALTH_CHECK)
-                        checks.callback(check.future(b"", wait_for_ready=True).cancel)
+                        checks.callback(cancel, check.future(b"", wait_for_ready=True))
             yield
 
     def metadata(self, token: Secret | None, namespace: str) -> Metadata:
