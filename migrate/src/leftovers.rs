@@ -137,9 +137,25 @@ async fn report_sentinel(migration: &Migration, directory: &str) -> Result<()> {
     for origin in above.chain([namespace]) {
         let names = migration.source.in_namespace(origin)?.list(directory).await;
 
+        // Only Vault Enterprise has Sentinel, but every server denies a path before it routes it.
+        let is_denied = names.as_ref().is_err_and(|error| error.status == Some(403));
+        if is_denied && (migration.source.is_enterprise || migration.source.version.is_none()) {
+            migration.note(
+                Level::UnverifiedAccess,
+                directory,
+                &format!(
+                    "It is unknown whether Sentinel policies restrict the source's {}.",
+                    describe(origin)
+                ),
+                "Give the source's token list access to this path in that namespace. Or check by \
+                 hand, and skip this path with -exclude.",
+            );
+            continue;
+        }
+
         for name in optional(migration, directory, names)? {
             migration.note(
-                Level::DifferentAccess,
+                Level::UnverifiedAccess,
                 &format!("{directory}{name}"),
                 &format!(
                     "Tenure does not enforce the Sentinel policies of the source's {}.",

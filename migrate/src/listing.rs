@@ -64,8 +64,9 @@ impl Migration {
         if !name.starts_with("identity/entity/") {
             self.report_failure::<()>(name, &Err(Error::new(problem, remedy)));
         } else if !self.skips(name) {
-            // Every first login to a source that is in use creates an entity.
-            self.add_finding(Level::DifferentAccess, name, problem, remedy);
+            // Every first login to a source that is in use creates an entity, so this is no failure
+            // of the copy. But the comparison of access may have missed it.
+            self.add_finding(Level::UnverifiedAccess, name, problem, remedy);
         }
     }
 

@@ -140,9 +140,8 @@ async fn copy_acl(
     let acl = Acl::compile(&[&literal], None, UnixMillis::default());
     assignment::report(migration, path, &acl, subtree);
 
-    if name != "default" {
-        report_rules(migration, path, &parsed, subtree);
-    }
+    report_warnings(migration, path, &parsed);
+    report_rules(migration, path, &parsed, subtree);
     if !migration.source.is_tenure {
         report_lost_access(migration, name, &rewritten.text, mounts);
         descendant_rules::report(migration, path, &rewritten.text, &acl, subtree);
@@ -167,7 +166,7 @@ async fn copy_acl(
         .partial_globs(text(&source, "policy"))
     {
         migration.note(
-            Level::DifferentAccess,
+            Level::UnverifiedAccess,
             path,
             &format!("Its glob {glob} matches a part of an ID, so it grants or denies other objects in Tenure."),
             "Use whole IDs in the source's policy, and run the migration again.",
@@ -228,6 +227,25 @@ fn report_lost_access(migration: &Migration, name: &str, text: &str, mounts: &Mo
             &format!("It allows less in Tenure, and no valid rules were found for that: {error}."),
             "Compare it with the stricter paths in docs/reference/compatibility.md.",
         ),
+    }
+}
+
+/// Reports the rules that Tenure stores but does not honor, such as those that need an approval.
+/// The comparison of access cannot find them, because it evaluates both servers as Tenure would.
+fn report_warnings(migration: &Migration, path: &str, policy: &Policy) {
+    let level = if migration.source.is_tenure {
+        Level::Differs
+    } else {
+        Level::DifferentAccess
+    };
+
+    for warning in policy.warnings() {
+        migration.note(
+            level,
+            path,
+            &format!("Tenure does not honor a rule: {warning}."),
+            "Rewrite the rule on the source, or keep the clients that depend on it there.",
+        );
     }
 }
 

@@ -53,10 +53,11 @@ pub enum Level {
     Differs,
     /// The object, or a part of it, cannot be copied.
     NotCopied,
-    /// An entity, user or role has less access in Tenure, its access cannot be compared, or its
-    /// MFA was waived.
+    /// An entity, user or role has less access in Tenure, or its MFA was waived.
     DifferentAccess,
-    /// An entity, user or role has access in Tenure that it lacks on the source.
+    /// Access could not be compared, so someone may have more of it in Tenure.
+    UnverifiedAccess,
+    /// An entity, user, role or policy has access in Tenure that it lacks on the source.
     MoreAccess,
     /// The object should have been copied.
     Failed,
@@ -91,7 +92,7 @@ pub(crate) struct Summary {
 pub struct Report {
     /// Whether this is a prediction.
     pub dry_run: bool,
-    /// Whether nothing failed, and nobody has more access than on the source.
+    /// Whether nothing failed, and nobody has, or may have, more access than on the source.
     pub success: bool,
     /// Whether every copy was read back, and any compared access is the same on both servers.
     pub verified: bool,
@@ -157,12 +158,33 @@ impl Summary {
 
         Report {
             dry_run: self.dry_run,
-            success: worst < Some(Level::MoreAccess),
+            success: worst < Some(Level::UnverifiedAccess),
             verified: !self.dry_run && worst < Some(Level::DifferentAccess),
             access_compared: self.compared,
             counts: self.counts,
             pruned: self.pruned,
             findings,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn less_access_succeeds_and_unknown_access_fails() {
+        for (level, expected) in [
+            (Level::NotCopied, (true, true)),
+            (Level::DifferentAccess, (true, false)),
+            (Level::UnverifiedAccess, (false, false)),
+            (Level::MoreAccess, (false, false)),
+        ] {
+            let mut summary = Summary::default();
+            summary.add(level, "path", "problem", "remedy");
+
+            let report = summary.into_report();
+            assert_eq!((report.success, report.verified), expected, "{level:?}");
         }
     }
 }

@@ -337,6 +337,16 @@ impl Key {
             );
         }
 
+        if is_set(&self.info, "imported_key")
+            && self.info.get("imported_key_allow_rotation") == Some(&Value::Bool(false))
+        {
+            migration.differs(
+                name,
+                "The source refuses to rotate this imported key, but Tenure allows it.",
+                "If others hold the same key, deny its rotate and config paths in your policies.",
+            );
+        }
+
         if is_set(&self.info, "auto_rotate_period") {
             migration.differs(
                 name,

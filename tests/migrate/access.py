@@ -6,6 +6,7 @@ Usage: access.py TENURE_BINARY SOURCE SOURCE_BINARY
 import base64
 import contextlib
 import json
+import os
 import sys
 import tempfile
 from pathlib import Path
@@ -14,8 +15,8 @@ from typing import Any
 from application import ROLE_ID
 from command import Migrate, Report
 from content import MARKER, READ_ONLY
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ed25519
+from cryptography.hazmat.primitives import hashes, keywrap, serialization
+from cryptography.hazmat.primitives.asymmetric import ed25519, padding, rsa
 from launcher import DevServer, dev_server
 from main import data, same, stage
 
@@ -243,6 +244,35 @@ def check_differences(migrate: Migrate, source: DevServer, target: DevServer) ->
     assert not report.document["verified"]
 
 
+def check_unhonored_and_unverified(migrate: Migrate, source: DevServer) -> None:
+    write_policy(source, "approved", 'path "secret/data/a" {\n capabilities = ["read"]\n mfa_methods = ["phone"]\n}')
+    same(predicted_run(migrate).paths("different_access", "does not honor"), {"sys/policies/acl/approved"})
+
+    write_policy(source, "team", rule("{{identity.entity.metadata.team}}"))
+    write_entity(source, "starred", {}, policies=["team"], metadata={"team": "a*"})
+    same(predicted_run(migrate, status=2).paths("unverified_access"), {"identity/entity/name/starred"})
+    migrate.run("-exclude=identity/entity/name/starred")
+
+    for path in ("identity/entity/name/starred", "sys/policies/acl/team", "sys/policies/acl/approved"):
+        source.call("DELETE", path)
+    assert migrate.run("-prune").document["verified"]
+
+
+def check_imported_keys(migrate: Migrate, source: DevServer) -> None:
+    source.call("POST", "sys/mounts/imported", {"type": "transit"})
+    wrapping_key = serialization.load_pem_public_key(data(source, "imported/wrapping_key")["public_key"].encode())
+    assert isinstance(wrapping_key, rsa.RSAPublicKey)
+    ephemeral = os.urandom(32)
+    wrapped = wrapping_key.encrypt(ephemeral, padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None))
+    wrapped += keywrap.aes_key_wrap_with_padding(ephemeral, os.urandom(32))
+
+    key = {"ciphertext": base64.b64encode(wrapped).decode(), "type": "aes256-gcm96", "exportable": True}
+    source.call("POST", "imported/keys/fixed/import", key)
+    source.call("POST", "imported/keys/rotating/import", {**key, "allow_rotation": True})
+
+    same(migrate.run().paths("differs", "refuses to rotate"), {"imported/keys/fixed"})
+
+
 def main(binary: str, kind: str, source_binary: str) -> None:
     with contextlib.ExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-migrate-")))
@@ -260,6 +290,9 @@ def main(binary: str, kind: str, source_binary: str) -> None:
             check_overwrite_and_leftovers(migrate, source, target)
         with stage("rejections leave no weaker copy"):
             check_rejections(migrate, source, target)
+        with stage("rules that are not honored, and access that cannot be compared"):
+            check_unhonored_and_unverified(migrate, source)
+            check_imported_keys(migrate, source)
         with stage("differences in access"):
             check_differences(migrate, source, target)
         same(list((home / "tmp").iterdir()), [], "files of the dry runs")

@@ -32,8 +32,8 @@ def check_denial(source: DevServer, target: DevServer, migrate: Migrate) -> None
     # A glob over a part of the ID is not translated.
     for glob in ("*", ".*"):
         write_policy(source, group.partition(".")[0] + glob)
-        report = migrate.run()
-        assert report.paths("different_access", "glob") == {"sys/policies/acl/desk"}, report.document
+        report = migrate.run(status=2)
+        assert report.paths("unverified_access", "glob") == {"sys/policies/acl/desk"}, report.document
 
     write_policy(source, group)
     report = migrate.run()
@@ -51,8 +51,8 @@ def check_memberships(source: DevServer, migrate: Migrate) -> None:
     source.call("POST", "identity/group", {"name": "restricted", "member_entity_ids": [inside]})
     source.call("POST", f"{NAMESPACE}/identity/group", {"name": "guests", "member_entity_ids": [outside]})
 
-    report = migrate.run()
-    reported = report.paths("different_access", "not in the copied namespace")
+    report = migrate.run(status=2)
+    reported = report.paths("unverified_access", "not in the copied namespace")
     assert reported == {"identity/entity/name/inside", "identity/group/name/guests"}, report.document
     assert not report.document["verified"]
 
@@ -87,7 +87,10 @@ def check_inherited_mfa(source: DevServer, target: DevServer, migrate: Migrate) 
     assert target.request("GET", "auth/userpass/users/bob")[0] == 404
 
     source.call("POST", f"{NAMESPACE}/identity/mfa/login-enforcement/own", enforcement)
-    report = migrate.run("-prune", "-allow-missing-mfa")
+    # In the root namespace, the reader's wildcard also covers the cluster-wide paths.
+    reader = "sys/policies/acl/read-only"
+    assert migrate.run("-prune", "-allow-missing-mfa", status=2).paths("more_access") == {reader}
+    report = migrate.run("-prune", "-allow-missing-mfa", f"-exclude={reader}")
     assert not report.document["verified"]
     assert target.request("GET", "auth/userpass/users/bob")[0] == 200
     assert target.request("GET", "identity/mfa/login-enforcement/own")[0] == 200

@@ -22,7 +22,7 @@ from content import READ_ONLY
 from launcher import DevServer, dev_server, wait_for
 from main import data, same, stage
 from postgres import Postgres
-from tree import root_only_proxy
+from tree import root_only_proxy, with_cluster_version
 
 STATEMENT = """ALTER ROLE "{{name}}" PASSWORD '{{password}}'"""
 PASSWORD_POLICY = 'length = 24\nrule "charset" { charset = "abcdefghijklmnopqrstuvwxyz" }'
@@ -388,7 +388,7 @@ def check_obstacles(scene: Scene, mount: str) -> None:
         scene.source.call("DELETE", connection)
         scene.write_connection(scene.source, connection)
 
-    with root_only_proxy(scene.target, 8) as address:
+    with root_only_proxy(scene.target, with_cluster_version(scene.target, 8)) as address:
         check_not_copied("cluster version 9", f"-address={address}")
 
     check_not_copied("password is excluded", f"-exclude={mount}/static-creds")

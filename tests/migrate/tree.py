@@ -85,7 +85,7 @@ def predicted(migrate: Migrate, *flags: str, status: int = 0) -> Report:
     planned = migrate.run("-dry-run", *flags, status=status)
     report = migrate.run(*flags, status=status)
 
-    for level in ("failed", "more_access", "different_access"):
+    for level in ("failed", "more_access", "unverified_access", "different_access"):
         same(planned.paths(level), report.paths(level), level)
     for kind in ("namespaces", "mounts", "secrets"):
         same(planned.document["counts"].get(kind), report.document["counts"].get(kind), kind)
@@ -180,7 +180,7 @@ def check_members_from_ancestors(migrate: Migrate, source: DevServer, target: De
     same(access(target, ""), expected)
     assert_settled(migrate)
 
-    assert not migrate.run("-prune", "-exclude=shop").document["verified"]
+    assert migrate.run("-prune", "-exclude=shop", status=2).paths("unverified_access")
     key = post(source, "sys/namespaces/api-lock/lock/shop")["unlock_key"]
     same(migrate.run("-prune", status=2).document["pruned"], 0)
     same(access(target, ""), expected)
@@ -218,7 +218,7 @@ def check_recreated_policies(migrate: Migrate, source: DevServer, target: DevSer
 
     report = predicted(migrate, status=2)
     same(report.paths("more_access"), {f"{roles}/others", f"{roles}/glob"})
-    assigning = report.paths("different_access")
+    assigning = report.paths("unverified_access")
     same(assigning, {"sys/policies/acl/issuer", "shop/sys/policies/acl/helpdesk"})
 
     for role in ("others", "glob"):
@@ -275,7 +275,7 @@ def check_members_from_elsewhere(migrate: Migrate, source: DevServer, target: De
     failed = predicted(migrate, status=2).paths("failed", "cannot apply")
     same([access(target, namespace) for namespace in NAMESPACES], [["kv/app"], "denied", ["shop/kv/app"], "denied"])
 
-    same(migrate.run(*(f"-exclude={path}" for path in failed)).paths("different_access"), failed)
+    same(migrate.run(*(f"-exclude={path}" for path in failed), status=2).paths("unverified_access"), failed)
     same(access(target, "bank/"), access(source, "bank/"))
 
 
@@ -368,21 +368,21 @@ def check_wider_reach(migrate: Migrate, source: DevServer, target: DevServer) ->
     write_policy(source, "bank/", "auditor", {"sys/audit/file": "delete sudo"})
     write_policy(source, "bank/", "reader", {"+/kv/*": "read", "sys/seal": "deny"})
 
-    report = migrate.run("-source-namespace=bank")
-    same(report.paths("different_access", "cluster-wide"), {"sys/policies/acl/auditor"})
-    same(report.paths("different_access", "only Tenure has"), {"sys/policies/acl/reader"})
+    report = migrate.run("-source-namespace=bank", status=2)
+    same(report.paths("more_access", "cluster-wide"), {"sys/policies/acl/auditor"})
+    same(report.paths("more_access", "only Tenure has"), {"sys/policies/acl/reader"})
 
 
 @contextlib.contextmanager
-def root_only_proxy(server: DevServer, cluster_version: int) -> Iterator[str]:
-    """Returns the address of a proxy that drops the namespace header, and reports this version."""
+def root_only_proxy(server: DevServer, responses: dict[str, tuple[int, Any]]) -> Iterator[str]:
+    """Returns the address of a proxy that drops the namespace header, and serves some paths itself."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def forward(self) -> None:
             body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-            status, response = server.request(self.command, self.path.removeprefix("/v1/"), json.loads(body or "null"))
-            if self.path == "/v1/sys/cluster-version":
-                response["data"]["cluster_version"] = cluster_version
+            path = self.path.removeprefix("/v1/")
+            own = responses.get(path.partition("?")[0])
+            status, response = own or server.request(self.command, path, json.loads(body or "null"))
 
             self.send_response(status)
             self.end_headers()
@@ -399,19 +399,40 @@ def root_only_proxy(server: DevServer, cluster_version: int) -> Iterator[str]:
         proxy.shutdown()
 
 
+def with_cluster_version(server: DevServer, version: int) -> dict[str, tuple[int, Any]]:
+    path = "sys/cluster-version"
+    return {path: (200, {"data": data(server, path) | {"cluster_version": version}})}
+
+
 def check_target_without_namespaces(migrate: Migrate, source: DevServer, target: DevServer) -> None:
     post(source, "shop/kv/private", value=MARKER)
 
-    with root_only_proxy(target, 7) as address:
+    with root_only_proxy(target, with_cluster_version(target, 7)) as address:
         same(predicted(migrate, f"-address={address}", status=2).paths("failed", "version 8"), {"bank/", "shop/"})
         assert migrate.run(f"-address={address}", "-exclude=sys/namespaces").document["verified"]
 
-    with root_only_proxy(target, 8) as address:
+    with root_only_proxy(target, with_cluster_version(target, 8)) as address:
         same(migrate.run(f"-address={address}", status=2).paths("failed", "reach its parent"), {"bank/", "shop/"})
         assert "proxy" in migrate.output(f"-address={address}", "-namespace=shop", status=1).stderr
 
     assert exists(target, "kv/app")
     assert not exists(target, "kv/private")
+
+
+def check_sentinel(migrate: Migrate, source: DevServer, target: DevServer) -> None:
+    responses = {
+        "sys/seal-status": (200, source.call("GET", "sys/seal-status") | {"version": "1.20.0+ent"}),
+        "sys/policies/egp/": (200, {"data": {"keys": ["hours"]}}),
+        "sys/policies/rgp/": (403, {"errors": ["permission denied"]}),
+    }
+    unverified = {"sys/policies/egp/hours", "sys/policies/rgp/"}
+
+    with root_only_proxy(source, responses) as address:
+        migrate.environment["VAULT_ADDR"] = address
+        same(predicted(migrate, "-exclude=sys/namespaces", status=2).paths("unverified_access"), unverified)
+        assert migrate.run(*(f"-exclude={path}" for path in ("sys/namespaces", *unverified))).document["verified"]
+
+    assert exists(target, "kv/app")
 
 
 def write_tree(source: DevServer) -> None:

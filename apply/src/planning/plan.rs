@@ -23,6 +23,7 @@ use crate::{
     model::{
         address::affects_access,
         issuer,
+        mfa::ENFORCEMENTS_PATH,
         object::Objects,
         schema::{self, Kind, Mounts},
         stored::Stored,
@@ -69,6 +70,9 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
     snapshot.read_objects(api, &objects).await?;
     snapshot.read_descendant_logins(api, &objects).await?;
     let mfa_failure = snapshot.read_mfa(api, &objects).await?;
+    if mfa_failure.is_none() {
+        snapshot.access_lists.push(ENFORCEMENTS_PATH.to_owned());
+    }
 
     let token = match api.get("auth/token/lookup-self").await {
         Err(error) if error.status == Some(403) && !options.prune => None,
@@ -87,6 +91,7 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
         plan.check_cluster_version(status["cluster_version"].as_u64().unwrap_or(u64::MAX))?;
         plan.compare_access(api, token.unwrap_or_default()).await?;
     }
+    plan.check_mfa_is_known(options);
 
     for change in plan.changes.iter().filter(|change| change.object.is_none()) {
         let (address, Some(stored)) = (&change.address, &change.before) else {
@@ -300,6 +305,25 @@ impl Plan {
         self.access = engine.report();
         self.warnings.extend(engine.warnings());
         Ok(())
+    }
+
+    /// Records a gap if a login could escape an enforcement that the caller cannot read. A policy
+    /// cannot cause that, but `prune` would delete the enforcement for a caller who can read it.
+    fn check_mfa_is_known(&mut self, options: &Options) {
+        let Some(reason) = &self.snapshot.unknown_mfa else {
+            return;
+        };
+        let changes_logins = self
+            .changes
+            .iter()
+            .any(|change| affects_access(&change.address) && change.address.kind() != Kind::Policy);
+
+        if changes_logins || options.prune {
+            self.access.gaps.push(format!(
+                "a login may escape an MFA enforcement; the check needs list and read on \
+                 identity/mfa/*: {reason}"
+            ));
+        }
     }
 
     /// Notes the references outside the allowed places. Only `apply` needs any place to be allowed.

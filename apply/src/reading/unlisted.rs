@@ -77,13 +77,22 @@ impl Snapshot {
         Ok(())
     }
 
-    /// Records a gap if the policies of the caller, whose lookup is `token`, hide names from a list.
+    /// Records a gap if the policies of the caller, whose lookup is `token`, hide names from a list,
+    /// or if that lookup was denied.
     pub async fn check_list_filters(
         &mut self,
         api: Api<'_>,
         token: &serde_json::Value,
         now: UnixMillis,
     ) -> Result<()> {
+        if token.is_null() {
+            self.access_gaps.push(
+                "the caller's policies may filter lists; the check needs read on \
+                 auth/token/lookup-self"
+                    .to_owned(),
+            );
+        }
+
         let gaps = self
             .filter_gaps(api, token, &self.access_lists, now)
             .await?;

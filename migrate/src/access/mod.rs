@@ -198,7 +198,7 @@ impl<'a> Comparison<'a> {
                 .is_some_and(|copy| method.ignores_case && !copy.ignores_case)
             {
                 self.migration.note(
-                    Level::DifferentAccess,
+                    Level::UnverifiedAccess,
                     path,
                     "The source matches its aliases in any case, and Tenure does not. A login with \
                      another spelling gets a new entity, even if its own is disabled.",
@@ -402,7 +402,8 @@ impl<'a> Comparison<'a> {
                 .fold(path, |path, id| path.replace(id.as_str(), "<role ID>"))
         };
 
-        let by_hand = "Compare `token capabilities` on both servers.";
+        let by_hand = "Correct the cause on the source. Or compare `token capabilities` \
+            on both servers, and then accept the copy with -exclude.";
         for difference in comparer.findings.differences {
             let (level, problem, remedy) = match difference {
                 Difference::Gains(names, path) => (
@@ -416,19 +417,19 @@ impl<'a> Comparison<'a> {
                     remedy.as_str(),
                 ),
                 Difference::Unparsed(policy) => (
-                    Level::DifferentAccess,
+                    Level::UnverifiedAccess,
                     format!(
                         "Its access was not compared, because Tenure cannot parse the source's policy {policy}."
                     ),
                     by_hand,
                 ),
                 Difference::Incomplete => (
-                    Level::DifferentAccess,
+                    Level::UnverifiedAccess,
                     "The comparison of its access is incomplete, because its rules overlap in too many ways.".to_owned(),
                     by_hand,
                 ),
                 Difference::SpecialValue(policy) => (
-                    Level::DifferentAccess,
+                    Level::UnverifiedAccess,
                     format!(
                         "A template of the policy {policy} gets a value with `/`, `*` or `+`. The \
                          source may deny every request, drop the rule or see a wildcard."

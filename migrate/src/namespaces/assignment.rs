@@ -49,7 +49,7 @@ pub(crate) fn report(migration: &Migration, path: &str, acl: &Acl, subtree: &Sub
 
         if !is_administrator && let Some(rule) = assigning_rule(acl, namespace, contents) {
             migration.note(
-                Level::DifferentAccess,
+                Level::UnverifiedAccess,
                 path,
                 &format!(
                     "Its rule for {rule} may let its holders assign policies that stand for a \

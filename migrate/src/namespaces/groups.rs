@@ -316,10 +316,11 @@ impl GroupBuilder<'_> {
     fn add_obstacle(&mut self, path: &str, error: Error) {
         if self.migration.skips(path) || self.overlay.excluded.contains(path) {
             self.migration.note_even_if_excluded(
-                Level::DifferentAccess,
+                Level::UnverifiedAccess,
                 path,
                 &error.problem,
-                "Compare the members' `token capabilities` on both servers.",
+                "Compare the members' `token capabilities` on both servers. For a verified run, \
+                 remove those memberships on the source.",
             );
         }
 
@@ -331,7 +332,7 @@ impl GroupBuilder<'_> {
 
         if !origin.is_some_and(|origin| self.tree.copies(origin)) {
             self.migration.note(
-                Level::DifferentAccess,
+                Level::UnverifiedAccess,
                 name,
                 "It has groups or members that are not in the copied namespaces, so the access \
                  that they get from each other is not verified.",

@@ -93,10 +93,11 @@ fn report_split_objects(migration: &Migration, path: &str, text: &str) {
 
         if is_split_group || run.split_methods.borrow().contains(id) {
             migration.note(
-                Level::DifferentAccess,
+                Level::UnverifiedAccess,
                 path,
                 &format!("It refers to {id}, but not to that object's copies in other namespaces."),
-                "After the last run, repeat those rules for the IDs of the other copies.",
+                "Repeat those rules in Tenure for the IDs of the other copies, and then skip the \
+                 policy with -exclude.",
             );
         }
     }
@@ -129,7 +130,7 @@ fn report_wider_reach(migration: &Migration, path: &str, policy: &Policy) {
     ] {
         if let Some(example) = example {
             migration.note(
-                Level::DifferentAccess,
+                Level::MoreAccess,
                 path,
                 &format!("Its holders gain access to {subject}, such as {example}."),
                 "Narrow the policy, or copy to a new namespace with -namespace. To accept a copy \

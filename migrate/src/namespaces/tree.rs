@@ -152,7 +152,7 @@ async fn classify_children(parent: &Migration, originals: Option<&[String]>) -> 
     if parent.target.supports_namespaces && !parent.is_missing {
         match parent.target.list(NAMESPACES).await {
             Err(error) if error.status == Some(403) => parent.note(
-                Level::DifferentAccess,
+                Level::UnverifiedAccess,
                 NAMESPACES,
                 "It is unknown whether the copied policies reach namespaces that only Tenure has.",
                 "Give Tenure's token list access to this path.",

@@ -36,8 +36,6 @@ pub struct AccessReview {
     pub incomplete: Vec<String>,
     /// The limits that also apply to a complete answer.
     pub not_covered: Vec<&'static str>,
-    /// The gap that unlisted tokens cause, unless the answer is only about the root namespace.
-    token_gap: Option<String>,
 }
 
 impl AccessReview {
@@ -52,7 +50,6 @@ impl AccessReview {
     /// Combines the answers of single namespaces.
     pub(crate) fn combine(mut parts: Vec<Self>) -> Self {
         parts.sort_by(|one, other| one.namespaces.cmp(&other.namespaces));
-        let is_only_root = parts.iter().all(|part| part.namespaces == [""]);
 
         let mut all = Self {
             not_covered: Self::NOT_COVERED.into(),
@@ -68,8 +65,6 @@ impl AccessReview {
 
             all.warnings.extend(part.warnings);
             all.incomplete.extend(part.incomplete);
-            all.incomplete
-                .extend(part.token_gap.filter(|_| !is_only_root));
         }
 
         all.namespaces.dedup();
@@ -163,15 +158,25 @@ impl<'e> Holders<'e> {
         let snapshot = self.engine.snapshot;
         let unlisted = snapshot.tokens.unlisted;
 
+        let mut incomplete = self.engine.located_gaps();
         // An unreadable namespace is a gap already.
-        let reason = unlisted.filter(|_| !snapshot.objects.is_empty());
-        let mut warnings = Vec::from_iter(reason.map(str::to_owned));
-        if let Some(reason) = self.second_factors.unknown()
-            && !access.is_empty()
-        {
-            warnings.push(printable(&format!(
-                "cannot tell which logins need a code: {reason}"
+        if let Some(reason) = unlisted.filter(|_| !snapshot.objects.is_empty()) {
+            incomplete.push(printable(&format!(
+                "the existing tokens of {} are omitted: {reason}",
+                describe(&snapshot.namespace)
             )));
+        }
+
+        let mut warnings = Vec::new();
+        if !access.is_empty() {
+            let problem = "cannot tell which logins need a code";
+            if let Some(reason) = self.second_factors.gap() {
+                incomplete.push(printable(&format!(
+                    "{problem} without list and read on identity/mfa/*: {reason}"
+                )));
+            } else if let Some(reason) = self.second_factors.unknown_ancestor() {
+                warnings.push(printable(&format!("{problem}: {reason}")));
+            }
         }
 
         AccessReview {
@@ -180,14 +185,8 @@ impl<'e> Holders<'e> {
             tokens: unlisted.is_none().then(|| merge(tokens)),
             indirect: Vec::new(),
             warnings,
-            incomplete: self.engine.located_gaps(),
+            incomplete,
             not_covered: AccessReview::NOT_COVERED.into(),
-            token_gap: reason.map(|_| {
-                printable(&format!(
-                    "this token cannot list the existing tokens of {}",
-                    describe(&snapshot.namespace)
-                ))
-            }),
         }
     }
 

@@ -64,6 +64,8 @@ pub(crate) struct InheritedMfa {
     pub types: Vec<(String, String)>,
     /// The reason for which an ancestor's enforcements could not be read.
     pub unknown: Option<String>,
+    /// The same, except for the namespaces above the caller's token, which no policy can let it read.
+    pub gap: Option<String>,
 }
 
 /// Evaluates a namespace's enforcements for its principals.
@@ -132,13 +134,18 @@ impl<'e> SecondFactors<'e> {
         factors
     }
 
-    /// Returns the reason for which some enforcements could not be read.
-    pub fn unknown(&self) -> Option<&String> {
+    /// Returns the reason for which some enforcements within the caller's reach could not be read.
+    pub fn gap(&self) -> Option<&String> {
         self.engine
             .snapshot
             .unknown_mfa
             .as_ref()
-            .or(self.inherited.unknown.as_ref())
+            .or(self.inherited.gap.as_ref())
+    }
+
+    /// Returns the reason for which an ancestor's enforcements could not be read.
+    pub fn unknown_ancestor(&self) -> Option<&String> {
+        self.inherited.unknown.as_ref()
     }
 
     /// Describes the logins of `principal` that lead to `token`, which may have other parts too.

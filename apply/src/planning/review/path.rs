@@ -115,7 +115,7 @@ async fn read(cluster: &dyn Cluster, pattern: &str, scope: Scope) -> Result<Vec<
     };
     configs.extend(walk.read(cluster.namespace(), &pattern).await?);
 
-    walk.add_inherited_mfa(&mut configs).await;
+    walk.add_inherited_mfa(&mut configs).await?;
     Ok(configs)
 }
 

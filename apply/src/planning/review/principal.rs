@@ -32,7 +32,7 @@ pub async fn what(cluster: &dyn Cluster, principal: &str, scope: Scope) -> Resul
         .await?
         .into_iter()
         .unzip();
-    walk.add_inherited_mfa(&mut configs).await;
+    walk.add_inherited_mfa(&mut configs).await?;
 
     let mut reviews = Vec::new();
     for (config, name) in configs.iter_mut().zip(&names) {

@@ -130,7 +130,7 @@ impl Walk<'_> {
             && children.is_empty();
         if snapshot.objects.is_empty() && !is_only_root {
             mark_unreadable(&mut snapshot, home);
-        } else if !caller.is_null() {
+        } else {
             snapshot.check_list_filters(api, caller, now()).await?;
         }
 
@@ -185,13 +185,19 @@ impl Walk<'_> {
     }
 
     /// Gives each namespace the enforcements of its ancestors, whether or not those are in `configs`.
-    pub async fn add_inherited_mfa(self, configs: &mut [NamespaceConfig]) {
+    pub async fn add_inherited_mfa(self, configs: &mut [NamespaceConfig]) -> Result<()> {
         let owners: BTreeSet<String> = configs
             .iter()
             .flat_map(|config| ancestors(config.path()))
             .map(str::to_owned)
             .collect();
 
+        if owners.is_empty() {
+            return Ok(());
+        }
+
+        let caller = self.caller().await?;
+        let home = text(&caller["namespace_path"]);
         let mut by_owner = BTreeMap::new();
         for owner in &owners {
             let cluster = InNamespace::new(self.cluster, owner);
@@ -209,15 +215,22 @@ impl Walk<'_> {
 
         for config in configs {
             let inherited = &mut config.inherited_mfa;
-            for result in
-                ancestors(&config.snapshot.namespace).filter_map(|owner| by_owner.get(owner))
+            for (owner, result) in ancestors(&config.snapshot.namespace)
+                .filter_map(|owner| by_owner.get_key_value(owner))
             {
                 match result {
                     Ok(types) => inherited.types.extend_from_slice(types),
-                    Err(reason) => inherited.unknown = Some(reason.clone()),
+                    Err(reason) => {
+                        inherited.unknown = Some(reason.clone());
+                        if owner.starts_with(home) {
+                            inherited.gap = Some(reason.clone());
+                        }
+                    }
                 }
             }
         }
+
+        Ok(())
     }
 }
 

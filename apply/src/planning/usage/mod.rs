@@ -144,7 +144,6 @@ pub fn used(
     }
     if let Some(lineage) = lineage {
         usage.namesakes.clone_from(&lineage.subject.namesakes);
-        usage.warnings.extend_from_slice(&lineage.subject.warnings);
         usage.entity_ids = lineage.entity_ids();
         usage.tokens = lineage.finish(files, &mut usage.coverage);
     }

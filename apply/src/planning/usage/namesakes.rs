@@ -34,12 +34,12 @@ pub struct Namesake {
 pub(super) struct NamesakeSearch {
     pub found: Vec<Namesake>,
     /// The parts that could not be searched.
-    pub warnings: Vec<String>,
+    pub gaps: Vec<String>,
 }
 
 impl NamesakeSearch {
-    /// Searches for these lower-case names. A failure is only a warning, because the subject's own
-    /// requests do not depend on it.
+    /// Searches for these lower-case names. A failure only makes the report incomplete, because the
+    /// subject's own requests do not depend on it.
     pub async fn run(api: Api<'_>, names: &BTreeSet<String>) -> Self {
         let mut search = Self::default();
         let Tree {
@@ -66,7 +66,7 @@ impl NamesakeSearch {
         let hidden = gaps.len().saturating_sub(PROBLEMS_SHOWN_MAX);
         gaps.truncate(PROBLEMS_SHOWN_MAX);
         gaps.extend((hidden > 0).then(|| format!("{hidden} more requests failed")));
-        search.warnings.extend(gaps.iter().map(|gap| {
+        search.gaps.extend(gaps.iter().map(|gap| {
             sanitized(&format!(
                 "cannot search all descendants for the same name: {gap}"
             ))

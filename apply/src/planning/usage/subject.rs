@@ -38,7 +38,6 @@ pub struct ResolvedSubject {
     pub(super) tokens: BTreeSet<String>,
     pub(super) person: Option<Person>,
     pub(super) namesakes: Vec<Namesake>,
-    pub(super) warnings: Vec<String>,
     pub(super) incomplete: Vec<String>,
     pub(super) not_covered: Vec<&'static str>,
 }
@@ -141,7 +140,7 @@ impl ResolvedSubject {
 
         self.person = Some(person);
         self.namesakes = found.namesakes.found;
-        self.warnings = found.namesakes.warnings;
+        self.incomplete.extend(found.namesakes.gaps);
     }
 }
 

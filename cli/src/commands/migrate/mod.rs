@@ -31,8 +31,8 @@ It goes to Tenure's root, or to the existing namespace that -namespace or TENURE
 Paths in the report and in flags are relative to it, such as shop/secret/app.
 
 The report lists what failed, what cannot be copied, what behaves differently and whose access
-differs, each with a remedy. The exit code is 2 if anything failed, is in conflict, or has more
-access than on the source.
+differs, each with a remedy. The exit code is 2 if anything failed, is in conflict, has more
+access than on the source, or has access that could not be compared.
 
 TOTP methods and login enforcements are copied, and the report lists who must enroll again. Logins
 that would lose their second factor are withheld, even if -exclude skips their enforcement.

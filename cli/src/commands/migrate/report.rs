@@ -64,6 +64,10 @@ fn verdict(report: &Report, is_full: bool) -> &'static str {
             "Tenure grants access that the source denies. Fix the differences above, and run \
              the migration again."
         }
+        (false, Some(Level::UnverifiedAccess)) => {
+            "The data was copied, but Tenure may grant access that the source denies. Resolve \
+             the unverified access above, and run the migration again."
+        }
         (false, Some(Level::DifferentAccess)) => {
             "The data was copied, but access differs. Review the lists above before you move \
              clients."
@@ -84,6 +88,7 @@ fn finding_sections(findings: &[Finding]) -> String {
             Some(Level::Differs) => "== Different in Tenure ==\n\n",
             Some(Level::NotCopied) => "== Not copied ==\n\n",
             Some(Level::DifferentAccess) => "== Different access ==\n\n",
+            Some(Level::UnverifiedAccess) => "== Unverified access ==\n\n",
             Some(Level::MoreAccess) => "== More access than on the source ==\n\n",
             _ => "== Failed ==\n\n",
         });

@@ -51,6 +51,29 @@ fn a_template_and_a_path_that_depend_on_an_alias_id_are_reported() {
 }
 
 #[test]
+fn access_that_cannot_be_compared_fails_the_run() {
+    let source = DevServer::start();
+    let target = DevServer::start();
+    source.run(
+        r#"id=$(tenure write -field=id identity/group name=admins)
+        printf 'path "identity/group/id/%.13s*" { capabilities = ["deny"] }' $id |
+          tenure policy write desk -"#,
+    );
+    let migrate = format!(
+        "VAULT_TOKEN={ROOT_TOKEN} VAULT_ADDR={} tenure migrate",
+        source.address
+    );
+
+    let report = target.run(&format!("{migrate} && exit 1 || test $? = 2"));
+
+    assert!(
+        report.contains("== Unverified access ==\n\nsys/policies/acl/desk\n"),
+        "{report}"
+    );
+    target.run(&format!("{migrate} -exclude=sys/policies/acl/desk"));
+}
+
+#[test]
 fn an_ldap_users_group_keeps_the_commas_of_its_dn() {
     let source = DevServer::start();
     let target = DevServer::start();

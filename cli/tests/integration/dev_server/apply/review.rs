@@ -108,10 +108,11 @@ fn a_denied_read_makes_the_answer_incomplete() {
     for (hidden, plan_code) in [
         ("identity/group/name/ops", "1"),
         ("sys/auth", "1"),
+        ("auth/token/lookup-self", "1"),
         ("sys/quotas/*", "2"),
     ] {
         let token = server.token_with_policy(&format!(
-            "path \"*\" {{ capabilities = [\"read\", \"list\"] }}\npath \"{hidden}\" {{ capabilities = [\"deny\"] }}"
+            "path \"*\" {{ capabilities = [\"read\", \"list\", \"sudo\"] }}\npath \"{hidden}\" {{ capabilities = [\"deny\"] }}"
         ));
         let output = server.run(&format!(
             "export TENURE_TOKEN={token}; tenure access who kv/a || echo who=$?; tenure plan -no-new-access new.hcl || echo plan=$?"
@@ -125,6 +126,20 @@ fn a_denied_read_makes_the_answer_incomplete() {
             plan_code == "2",
             "{output}"
         );
+    }
+}
+
+#[test]
+fn an_answer_without_the_existing_tokens_is_incomplete() {
+    let server = DevServer::start_empty();
+    server.apply("", &company());
+    let token = server.token_with_policy(r#"path "*" { capabilities = ["read", "list"] }"#);
+
+    for question in ["who kv/a", "what group/ops"] {
+        let output = server.run(&format!(
+            "TENURE_TOKEN={token} tenure access {question} || echo exit=$?"
+        ));
+        assert_contains(&output, &["sudo on auth/token/accessors", "exit=2"]);
     }
 }
 

@@ -189,9 +189,7 @@ fn a_denied_read_is_an_error_only_if_the_files_declare_mfa() {
         ));
         let tenure = format!("TENURE_TOKEN={} tenure", token.trim());
 
-        let plan = server.run(&format!(
-            "{tenure} plan -prune -no-new-access people.hcl || test $? = 2"
-        ));
+        let plan = server.run(&format!("{tenure} plan -prune people.hcl || test $? = 2"));
         assert_contains(
             &plan,
             &["login MFA is not compared or pruned", "0 to delete"],
@@ -201,6 +199,40 @@ fn a_denied_read_is_an_error_only_if_the_files_declare_mfa() {
         assert_contains(&export, &["left out login MFA"]);
 
         server.assert_fails(&format!("{tenure} plan config"), 1, "HTTP 403");
+    }
+}
+
+#[test]
+fn no_new_access_fails_if_unreadable_mfa_could_be_affected() {
+    let server = DevServer::start_empty();
+    server.apply("", &config(STAFF));
+    let filter = r#"["list"]  list_scan_response_keys_filter_path = "hidden/{{ .key }}""#;
+    let denied = ("*", r#"["deny"]"#, "list and read on identity/mfa/*");
+    let filtered = (
+        "login-enforcement/",
+        filter,
+        "filter the list of identity/mfa",
+    );
+
+    for ((path, rule, reason), flags, files, code) in [
+        (denied, "", r#"group "staff" {}"#, 1),
+        (filtered, "", r#"group "staff" {}"#, 1),
+        (denied, "-prune", PEOPLE, 1),
+        (denied, "", PEOPLE, 0),
+        (denied, "", &super::order::policy("unused", "a=deny"), 2),
+    ] {
+        server.write("a.hcl", files);
+        let token = server.token_with_policy(&format!(
+            r#"path "*" {{ capabilities = ["read", "list", "sudo"] }}
+               path "identity/mfa/{path}" {{ capabilities = {rule} }}"#
+        ));
+
+        let output = server.run(&format!(
+            "TENURE_TOKEN={token} tenure plan -no-new-access {flags} a.hcl && echo exit=0 || echo exit=$?"
+        ));
+
+        assert_contains(&output, &[&format!("exit={code}")]);
+        assert_eq!(output.contains(reason), code == 1, "{output}");
     }
 }
 

@@ -92,12 +92,12 @@ fn unreadable_enforcements_are_unknown() {
     let server = DevServer::start_empty();
     server.apply("", &files(STAFF));
     let token = server.token_with_policy(
-        r#"path "*" { capabilities = ["read", "list"] }
+        r#"path "*" { capabilities = ["read", "list", "sudo"] }
            path "identity/mfa/*" { capabilities = ["deny"] }"#,
     );
 
     let output = server.run(&format!(
-        "TENURE_TOKEN={token} tenure access who -format=json app"
+        "TENURE_TOKEN={token} tenure access who -format=json app && exit 1 || test $? = 2"
     ));
 
     assert_eq!(

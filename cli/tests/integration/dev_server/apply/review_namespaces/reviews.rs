@@ -28,6 +28,7 @@ fn a_tenant_gets_a_complete_answer_only_with_a_flag() {
 #[test]
 fn each_unreadable_part_is_named_if_the_answer_depends_on_it() {
     let tenants = Tenants::start();
+    tenants.user("a/eu/", "ann", "kv/*=read");
 
     for (denied, query, gap) in [
         ("b/*=deny", "who '+/kv/app'", "cannot read the namespace b/"),
@@ -53,6 +54,11 @@ fn each_unreadable_part_is_named_if_the_answer_depends_on_it() {
             "child tokens in the namespace a/eu/",
         ),
         ("sys/namespaces*=deny", "what auditor", "sys/namespaces"),
+        (
+            "a/identity/mfa/*=deny",
+            "what a/eu/ann",
+            "enforcements of the namespace a/",
+        ),
         (
             "",
             "who -namespace=missing kv/app",

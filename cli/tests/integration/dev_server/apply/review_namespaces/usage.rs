@@ -168,7 +168,7 @@ fn used_names_the_readable_namesakes_in_descendants() {
     for (denied, hidden) in [("a/eu/identity/*", nested.entity.as_str()), ("a/*", "a/eu")] {
         let auditor = tenants.user("", "auditor", &format!("{ADMIN} {denied}=deny"));
 
-        let report = tenants.report_as(&auditor.token, query, 0).to_string();
+        let report = tenants.report_as(&auditor.token, query, 2).to_string();
 
         assert!(!report.contains(hidden), "{report}");
         assert_contains(
