@@ -78,7 +78,7 @@ struct Restriction {
     pattern: String,
     name: String,
     /// Whether the field is a list that drops blank entries, because it allows nothing when it is
-    /// empty or because Vault also treats them as unset.
+    /// empty.
     may_become_empty: bool,
 }
 
@@ -296,6 +296,31 @@ fn blank_entries_are_rejected_only_where_they_would_widen_access() {
         ensure!(written.is_err(), "a blank CIDR block was stored");
         server.cli_as(ROOT, 2, "token role write a -bound-cidrs=,")?;
         server.cli_as(ROOT, 0, "token role write a -bound-cidrs=")?;
+
+        for list in ["allowed", "disallowed"] {
+            for flag in [format!("{list}-policies"), format!("{list}-policies-glob")] {
+                server.cli_as(ROOT, 2, &format!("token role write a -{flag}=,"))?;
+                server.cli_as(ROOT, 0, &format!("token role write a -{flag}="))?;
+                for (status, value) in [(400, json!(",")), (204, json!("a,")), (204, json!([]))] {
+                    let body = json!({ flag.replace('-', "_"): value });
+                    (server.expect(status, "POST", "auth/token/roles/a", body)).await?;
+                }
+            }
+        }
+        let comma = WriteTokenRoleRequest {
+            name: "a".to_owned(),
+            disallowed_policies: Some(Texts { values: vec![",".to_owned()] }),
+            ..Default::default()
+        };
+        let written = server.grpc.write_token_role(comma).await;
+        ensure!(written.is_err(), "a comma was stored as a policy name");
+
+        // A certificate without usages is valid for any.
+        for field in ["key_usage", "ext_key_usage", "ext_key_usage_oids"] {
+            for (status, value) in [(400, json!(",")), (200, json!("")), (200, json!([]))] {
+                (server.expect(status, "POST", "pki/roles/a", json!({ field: value }))).await?;
+            }
+        }
 
         let exempt = json!({ "rate_limit_exempt_paths": [""] });
         (server.expect(204, "POST", "sys/quotas/config", exempt)).await?;

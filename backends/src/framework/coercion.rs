@@ -8,7 +8,7 @@ use tenure_core::{
     types::{AsWritten, Cidrs, Ttl},
 };
 
-use super::fields::{BlankEntries, EmptyValues, Field, FieldKind};
+use super::fields::{BlankEntries, EmptyValues, Field, FieldKind, ONLY_BLANK_ENTRIES};
 use crate::json;
 
 /// The JSON text of an empty string.
@@ -183,8 +183,9 @@ impl Field {
         let count = texts.len();
         texts.retain(|text| !text.is_empty());
         match self.blanks {
-            BlankEntries::RejectedIfAll if count > 0 && texts.is_empty() => Err(self
-                .invalid("has only blank entries; to remove the restriction, send an empty list")),
+            BlankEntries::RejectedIfAll if count > 0 && texts.is_empty() => {
+                Err(self.invalid(ONLY_BLANK_ENTRIES))
+            }
             BlankEntries::Rejected if texts.len() < count => {
                 Err(self.invalid("must not have a blank entry"))
             }

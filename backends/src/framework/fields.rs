@@ -80,6 +80,10 @@ pub(super) enum EmptyValues {
     Ignored,
 }
 
+/// The problem of a list that would lift a restriction if its blank entries were dropped.
+pub const ONLY_BLANK_ENTRIES: &str =
+    "has only blank entries; to remove the restriction, send an empty list";
+
 /// What happens to the blank entries of a list, such as those that unset variables leave behind.
 /// An empty string or an empty list has no entries, and is always accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -363,6 +367,15 @@ impl Field {
         Self {
             blanks: BlankEntries::RejectedIfAll,
             ..self.restricts()
+        }
+    }
+
+    /// Rejects a value that has only blank entries, for a list that grants its entries but imposes no
+    /// limit when it is empty, such as a certificate's key usages.
+    pub const fn not_blank(self) -> Self {
+        Self {
+            blanks: BlankEntries::RejectedIfAll,
+            ..self
         }
     }
 

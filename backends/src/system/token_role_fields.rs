@@ -35,7 +35,9 @@ const fn names(name: &'static str, help: &'static str) -> Field {
 }
 
 const fn policies(name: &'static str, help: &'static str) -> Field {
-    names(name, help).compared_as(Comparison::PolicyName)
+    names(name, help)
+        .restricts_unless_empty()
+        .compared_as(Comparison::PolicyName)
 }
 
 pub const ALLOWED_POLICIES: Field = policies(

@@ -305,7 +305,8 @@ fn null_clears_a_list_only_if_that_grants_nothing() {
             .iter()
             .filter(|one| matches!(one.kind, FieldKind::StringList | FieldKind::Networks))
         {
-            let (name, allows_more) = (field.name, field.rejects_blank_entries());
+            let name = field.name;
+            let allows_more = field.restricts && field.rejects_blank_entries();
             let null = json!({ name: null }).to_string();
             let is_cleared = Body::read(null.as_bytes())
                 .unwrap()

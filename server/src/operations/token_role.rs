@@ -171,6 +171,14 @@ fn parse_policy_names(
     let Some(texts) = texts else {
         return Ok(None);
     };
+
+    // A comma is a valid policy name, but here it is what unset variables leave behind.
+    let is_blank = |text: &String| text.chars().all(|c| c == ',' || c.is_whitespace());
+    if !texts.values.is_empty() && texts.values.iter().all(is_blank) {
+        let problem = tenure_backends::fields::ONLY_BLANK_ENTRIES;
+        return Err(Error::invalid_argument(format!("{field}: {problem}")));
+    }
+
     let names: Result<Vec<_>, _> = texts
         .values
         .iter()

@@ -54,19 +54,22 @@ pub(super) const KEY_USAGE: Field = Field::new(
     FieldKind::StringList,
     "Key usages, such as `DigitalSignature`. A CA always has `CertSign` and `CRLSign`.",
 )
-.compared_as(Comparison::ANY_CASE);
+.compared_as(Comparison::ANY_CASE)
+.not_blank();
 const EXT_KEY_USAGE: Field = Field::new(
     "ext_key_usage",
     FieldKind::StringList,
     "Extended key usages, such as `ServerAuth`.",
 )
-.compared_as(Comparison::ANY_CASE);
+.compared_as(Comparison::ANY_CASE)
+.not_blank();
 const EXT_KEY_USAGE_OIDS: Field = Field::new(
     "ext_key_usage_oids",
     FieldKind::StringList,
     "Extended key usages, as OIDs.",
 )
-.compared_as(Comparison::OID);
+.compared_as(Comparison::OID)
+.not_blank();
 pub(super) const USAGE_FIELDS: &[Field] = &[KEY_USAGE, EXT_KEY_USAGE, EXT_KEY_USAGE_OIDS];
 
 /// Key usages and extended key usages.

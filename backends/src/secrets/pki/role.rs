@@ -97,14 +97,14 @@ record! {
         /// The key usages.
         #[prost(string, repeated, tag = 37)]
         pub key_usage: Vec<String> =
-            StringList.compared_as(Comparison::ANY_CASE).cleared_by_null()
+            StringList.compared_as(Comparison::ANY_CASE).cleared_by_null().not_blank()
                 .default(r#"["DigitalSignature","KeyAgreement","KeyEncipherment"]"#);
         /// Additional extended key usages, such as `TimeStamping`.
         #[prost(string, repeated, tag = 38)]
-        pub ext_key_usage: Vec<String> = StringList.compared_as(Comparison::ANY_CASE);
+        pub ext_key_usage: Vec<String> = StringList.compared_as(Comparison::ANY_CASE).not_blank();
         /// Additional extended key usages, as OIDs.
         #[prost(string, repeated, tag = 39)]
-        pub ext_key_usage_oids: Vec<String> = StringList.compared_as(Comparison::OID);
+        pub ext_key_usage_oids: Vec<String> = StringList.compared_as(Comparison::OID).not_blank();
         /// Certificate policies: OIDs, or a JSON list of objects with `oid`, `cps` and `notice`.
         #[prost(string, repeated, tag = 40)]
         pub policy_identifiers: Vec<String> =

@@ -136,12 +136,13 @@ fn split_list(text: Option<String>) -> Option<Texts> {
     })
 }
 
-/// Splits a list of CIDR blocks. One with only blank entries is sent as it is, so that the server
-/// rejects it instead of allowing every address.
-fn split_networks(text: Option<String>) -> Option<Texts> {
-    let mut list = split_list(text.clone())?;
-    if list.values.is_empty() {
-        list.values.extend(text.filter(|text| !text.is_empty()));
+/// Splits a list that restricts nothing when it is empty. One with only blank entries keeps one of
+/// them, so that the server rejects it instead of lifting the restriction.
+fn split_restriction(text: Option<String>) -> Option<Texts> {
+    let is_given = text.as_ref().is_some_and(|text| !text.is_empty());
+    let mut list = split_list(text)?;
+    if is_given && list.values.is_empty() {
+        list.values.push(String::new());
     }
     Some(list)
 }
@@ -154,10 +155,10 @@ async fn write(args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure
     let client = context.client(&args.common)?;
     let request = WriteTokenRoleRequest {
         name: args.name.clone(),
-        allowed_policies: split_list(args.allowed_policies),
-        disallowed_policies: split_list(args.disallowed_policies),
-        allowed_policies_glob: split_list(args.allowed_policies_glob),
-        disallowed_policies_glob: split_list(args.disallowed_policies_glob),
+        allowed_policies: split_restriction(args.allowed_policies),
+        disallowed_policies: split_restriction(args.disallowed_policies),
+        allowed_policies_glob: split_restriction(args.allowed_policies_glob),
+        disallowed_policies_glob: split_restriction(args.disallowed_policies_glob),
         allowed_entity_aliases: split_list(args.allowed_entity_aliases),
         orphan: args.orphan,
         renewable: args.renewable,
@@ -165,7 +166,7 @@ async fn write(args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure
         period: to_proto_duration(args.period),
         explicit_max_ttl: to_proto_duration(args.explicit_max_ttl),
         num_uses: args.num_uses,
-        bound_cidrs: split_networks(args.bound_cidrs),
+        bound_cidrs: split_restriction(args.bound_cidrs),
         token_type: TokenKind::to_proto(args.r#type),
         no_default_policy: args.no_default_policy,
     };

@@ -107,8 +107,8 @@ fn no_restriction_is_lost_in_parsing() {
                 let parsed = |value| send(entry, object, field.name, value).ok();
                 let unset = [Value::Null, json!("")].map(|value| parsed(value).unwrap());
                 let mut values = malformed.as_array().unwrap().clone();
-                // As in Vault, a token role drops the blank entries from its lists of names.
-                if field.kind != FieldKind::StringList {
+                // A role without entity aliases allows none.
+                if field.name != "allowed_entity_aliases" {
                     values.extend_from_slice(blank.as_array().unwrap());
                 }
                 for value in values {
