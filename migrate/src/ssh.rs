@@ -37,6 +37,17 @@ pub(crate) fn role(migration: &Migration, record: &mut Record) -> Result<bool> {
         );
     }
 
+    let has_unlisted_defaults =
+        is_set(fields, "default_critical_options") && !is_set(fields, "allowed_critical_options");
+    if has_unlisted_defaults && !migration.source.is_tenure {
+        migration.differs(
+            name,
+            "A request cannot drop or replace default_critical_options. The source allows that \
+             while allowed_critical_options is empty.",
+            "If callers must replace an option, list it in allowed_critical_options.",
+        );
+    }
+
     let has_templates =
         is_set(fields, "allowed_users_template") || is_set(fields, "allowed_domains_template");
     if has_templates && !fields.contains_key(ALLOW_COMMAS) {

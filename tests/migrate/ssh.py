@@ -40,7 +40,7 @@ def write_source(source: DevServer, key: Path) -> None:
             "default_extensions_template": True, "allowed_user_key_lengths": {"rsa": 2048}, "ttl": "5m",
         },
         "old": {
-            **USER, "allowed_users": "backup", "algorithm_signer": "ssh-rsa", "allowed_critical_options": "none",
+            **USER, "allowed_users": "backup", "algorithm_signer": "ssh-rsa",
             "default_critical_options": {"force-command": "backup"},
         },
         "otp": {"key_type": "otp", "default_user": "ann", "cidr_list": "127.0.0.0/8"},
@@ -91,6 +91,7 @@ def main(binary: str, kind: str, source_binary: str) -> None:
             assert report.paths("not_copied", "SSH CA") == {"ssh/config/ca"}, report.document
             assert report.paths("not_copied", "one-time") == {"ssh/roles/otp"}
             assert report.paths("differs", "SHA-1") == {"ssh/roles/old"}
+            assert report.paths("differs", "default_critical_options") == {"ssh/roles/old"}
             assert report.paths("differs", "comma") == ({"ssh/roles/self"} if kind == "vault" else set())
         import_ca(target, key)
         target.call("POST", "auth/userpass/users/ann/password", {"password": "secret"})

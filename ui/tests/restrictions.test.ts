@@ -42,6 +42,7 @@ test("restrictions: only the permissive direction of a change lifts one", { quic
     ["disable_local_ca_jwt", true, false],
     ["unrevocable", false, true],
     ["allowed_critical_options", "a", " , "],
+    ["allowed_critical_options", "a", "a,force-command", { default_critical_options: { "force-command": "ls" } }],
     ["bound_claims", { a: "1", b: "2" }, { a: "1" }],
     ["bound_claims", { a: "1" }, { a: ["1", "*"] }, { bound_claims_type: "glob" }],
     ["default_critical_options", { "source-address": "10.0.0.0/8" }, { "source-address": "0.0.0.0/0" }],

@@ -40,7 +40,7 @@ def principals(engine: Engine) -> None:
 
 
 def default_options(engine: Engine) -> None:
-    for allowed, sent in [("a", {}), ("a", {"a": ""}), ("A", {"A": ""}), ("a,*", {"a": ""})]:
+    for allowed, sent in [("", {"a": ""}), ("a", {}), ("a", {"a": ""}), ("A", {"A": ""}), ("a,*", {"a": ""})]:
         engine.role(**ANN, allowed_critical_options=allowed, default_critical_options={"required": "1"})
         result = engine.sign(critical_options=sent)
         check("required" in result["signed_key"], f"{allowed} {sent}: {result}")

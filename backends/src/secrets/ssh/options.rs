@@ -18,7 +18,8 @@ pub(super) type Options = BTreeMap<String, String>;
 pub(super) const CRITICAL_OPTIONS: Field = Field::new(
     "critical_options",
     FieldKind::Map,
-    "Critical options, such as `force-command`, instead of the role's defaults.",
+    "Critical options, such as `force-command`. The role's defaults still apply, except for those \
+     in its `allowed_critical_options`.",
 )
 .merges_objects();
 pub(super) const EXTENSIONS: Field = Field::new(
@@ -184,13 +185,22 @@ fn choose_critical(request: &Request<'_>, role: &Role) -> Result<Options, Reques
         return Ok(role.default_critical_options.clone());
     }
     let allowed = &role.allowed_critical_options;
-    let can_set = |name: &str| allowed.is_empty() || is_listed(allowed, name);
-    if !options.keys().all(|name| can_set(name)) {
+    if !allowed.is_empty() && !options.keys().all(|name| is_listed(allowed, name)) {
         return Err(not_allowed(&CRITICAL_OPTIONS));
     }
-    // A caller that cannot change an option must not remove it by setting another.
-    let defaults = role.default_critical_options.clone().into_iter();
-    options.extend(defaults.filter(|(name, _)| !can_set(name)));
+
+    // An empty list lets a request add options, but never drop or replace a default.
+    let defaults = role.default_critical_options.iter();
+    for (name, value) in defaults.filter(|(name, _)| !is_listed(allowed, name)) {
+        let requested = options.insert(name.clone(), value.clone());
+        if requested.is_some_and(|requested| requested != *value) {
+            let problem = format!(
+                "cannot replace the role's default {name}, which is not in its \
+                 allowed_critical_options"
+            );
+            return Err(RequestError::argument(CRITICAL_OPTIONS.name, problem));
+        }
+    }
     Ok(options)
 }
 

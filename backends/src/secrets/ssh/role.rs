@@ -87,11 +87,12 @@ record! {
         /// host.
         #[prost(bool, tag = 13)]
         pub allow_empty_principals: bool = Bool;
-        /// Comma-separated critical options that a request can set. If empty, it can set any.
+        /// Comma-separated critical options that a request can set. If empty, it can add any, but
+        /// cannot replace a default.
         #[prost(string, tag = 14)]
         pub allowed_critical_options: String = Text.compared_as(Comparison::COMMA_LIST).restricts();
-        /// Critical options of a certificate whose request sets none. One that a request cannot set
-        /// always applies.
+        /// Critical options of every certificate. A request can drop or replace only those in
+        /// `allowed_critical_options`.
         #[prost(btree_map = "string, string", tag = 15)]
         pub default_critical_options: BTreeMap<String, String> =
             Map.merges_objects().restricts(), parse(options::parse);
@@ -156,14 +157,6 @@ impl Role {
     /// Returns warnings about settings that probably do not have the intended effect.
     fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        if !self.default_critical_options.is_empty() && self.allowed_critical_options.is_empty() {
-            warnings.push(
-                "any request can replace default_critical_options; to enforce them, set \
-                 allowed_critical_options to none"
-                    .to_owned(),
-            );
-        }
-
         let templates = [
             (
                 "allowed_users",

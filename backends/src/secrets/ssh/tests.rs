@@ -214,6 +214,31 @@ fn a_request_cannot_remove_an_option_that_it_cannot_set() {
 }
 
 #[test]
+fn a_default_option_stays_unless_the_role_lists_it() {
+    let role = json!({
+        "allowed_users": "ann", "default_user": "ann",
+        "default_critical_options": {"force-command": "backup"},
+    });
+    let mut engine = Engine::new(role.clone());
+    let sign = |engine: &mut Engine, options: Value| {
+        let signed = engine.sign(json!({"critical_options": options}));
+        signed.map(|certificate| json!(certificate.critical_options().0))
+    };
+
+    let both = json!({"force-command": "backup", "verify-required": ""});
+    for requested in [json!({"verify-required": ""}), both.clone()] {
+        assert_eq!(sign(&mut engine, requested).unwrap(), both);
+    }
+    let shell = json!({"force-command": "sh"});
+    let error = sign(&mut engine, shell.clone()).unwrap_err();
+    assert!(error.contains("cannot replace the role's default force-command"));
+
+    let listed = json!({"allowed_critical_options": "force-command"});
+    engine.role(merged(role, listed)).unwrap();
+    assert_eq!(sign(&mut engine, shell.clone()).unwrap(), shell);
+}
+
+#[test]
 fn a_host_certificate_cannot_have_the_critical_options_of_users() {
     let mut engine = Engine::new(json!({
         "allowed_domains": "*", "default_critical_options": {"force-command": "ls"},

@@ -85,9 +85,9 @@ status connect target -F config -tt test -t 0
 role allowed_extensions='*'
 status connect target -F config -tt test -t 0
 echo options:
-role default_critical_options='force-command=echo forced' allowed_critical_options=none
+role default_critical_options='force-command=echo forced'
 connect target -F config echo chosen
-role default_critical_options=source-address=192.0.2.0/24 allowed_critical_options=none
+role default_critical_options=source-address=192.0.2.0/24
 status connect target -F config true
 echo keys:
 status connect -public-key-path=.ssh/id_ed25519 target -F config true

@@ -278,7 +278,10 @@ const MARKED = byName({
   serial_number_source: setTo("json-csr", "A CSR can set the subject's serial number."),
   leaf_not_after_behavior: setTo("permit", "Certificates can outlive their issuer."),
   usage: ({ before, after }) => difference(after, before).length > 0 && "The issuer can be used for more purposes.",
-  allowed_critical_options: openIfEmpty("Requests can set any critical option, and so replace the default ones."),
+  allowed_critical_options: anyOf(openIfEmpty("Requests can add any critical option."), ({ before, after, saved }) => {
+    const listed = difference(after, before).filter((name) => entries(saved.default_critical_options).includes(name));
+    return listed.length > 0 && `Requests can drop or replace the default ${listed.join(" and ")}.`;
+  }),
   default_critical_options: anyOf(
     removed("New certificates will lack"),
     eachMember(networks("It will no longer limit a certificate.")),
