@@ -203,6 +203,17 @@ pub(crate) fn config(migration: &Migration, record: &mut Record) -> Result<bool>
         );
     }
 
+    let has_plain_url = text(config, "url").to_lowercase().contains("ldap://");
+    if has_plain_url && is_set(config, "certificate") && !is_set(config, "starttls") {
+        config.insert("starttls".into(), true.into());
+        migration.differs(
+            name,
+            "starttls is turned on, because the source ignores certificate for ldap:// URLs and \
+             sends passwords unencrypted.",
+            "If the directory has no TLS, clear certificate on the source.",
+        );
+    }
+
     let uses_tls = is_set(config, "starttls") || text(config, "url").contains("ldaps://");
     if uses_tls {
         migration.not_copied(

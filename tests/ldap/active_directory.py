@@ -89,7 +89,7 @@ def nested_groups(server: DevServer, ad: Samba) -> None:
         expect((overrides, mount.policies("Ann")), (overrides, policies))
         expect(mount.renew(mount.auth("ann")), 200)
     # Active Directory rejects simple binds without TLS.
-    expect(Mount(server, ad.config(url="ldap://127.0.0.1")).status("ann"), 400)
+    expect(Mount(server, ad.config(url="ldap://127.0.0.1", certificate="")).status("ann"), 400)
 
 
 def principal_names(server: DevServer, ad: Samba) -> None:

@@ -82,7 +82,8 @@ def a_bad_response_causes_a_failover(server: DevServer, ldap: Directory) -> None
 
         for is_encrypted in [False, True]:
             with fake_server(serve) as url:
-                config = ldap.config(url=f"{url},{ldap.url}", starttls=is_encrypted, certificate=ldap.pem("ca.pem"))
+                ca = ldap.pem("ca.pem") if is_encrypted else ""
+                config = ldap.config(url=f"{url},{ldap.url}", starttls=is_encrypted, certificate=ca)
                 expect(Mount(server, config).status("ann"), 200)
     expect("connecting timed out" in (ldap.home.parent / "server.log").read_text(), False)
 

@@ -24,7 +24,7 @@ def populate(vault: DevServer, ldap: Directory) -> list[Mount]:
     configs = {
         "search": ldap.config(token_policies="base", deny_null_bind=False, groupattr="", max_page_size=-1),
         "sensitive": ldap.config(case_sensitive_names=True, username_as_alias=True),
-        "direct": ldap.config(binddn="", bindpass=""),
+        "direct": ldap.config(binddn="", bindpass="", certificate=ldap.pem("ca.pem")),
         "insecure": ldap.config(url=ldap.tls_url, insecure_tls=True),
     }
     mounts = [Mount(vault, config, "Dev", "ops", "R&D/Lab", path=path) for path, config in configs.items()]
@@ -95,6 +95,7 @@ def main() -> None:
                 report = migrate(binary, home, vault, tenure, *flags)
                 expect(paths(report, "bindpass cannot be read"), with_bindpass)
                 expect(paths(report, "insecure_tls is turned off"), {"auth/insecure/config"})
+                expect(paths(report, "starttls is turned on"), {"auth/direct/config"})
             for mount in mounts:
                 mount.server = tenure
             expect([mount.status("ann") for mount in mounts], [400, 400, 200, 400])

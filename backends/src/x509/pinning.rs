@@ -108,7 +108,10 @@ mod tests {
 
             [
                 ("db/config/a", database),
-                ("auth/ldap/config", json!({ "certificate": pem })),
+                (
+                    "auth/ldap/config",
+                    json!({ "certificate": pem, "starttls": true }),
+                ),
                 (
                     "auth/k8s/config",
                     json!({ "kubernetes_host": url, "kubernetes_ca_cert": pem }),

@@ -41,7 +41,7 @@ record! {
         #[prost(bool, tag = 2)]
         pub starttls: bool = Bool;
         /// PEM-encoded CA certificates for verifying the server. Defaults to the system trust
-        /// store.
+        /// store. Requires ldaps:// URLs or starttls.
         #[prost(string, tag = 3)]
         pub certificate: String = Text.holds(Content::KeyFile), check(check_certificates);
         /// Has no effect, and is rejected if TLS is used: servers are always verified.
@@ -250,7 +250,33 @@ impl Config {
         }
 
         self.check_client_certificate()?;
-        self.check_tls()
+        self.check_tls()?;
+        self.check_certificates_are_used(request)
+    }
+
+    /// Rejects a certificate beside a URL without TLS, to which passwords would go unencrypted. A
+    /// stored configuration of that kind still accepts writes of its other settings.
+    fn check_certificates_are_used(&self, request: &Request<'_>) -> Result<(), RequestError> {
+        let fields = Self::FIELD;
+        let plain_url = self.urls().into_iter().find(|url| !url.is_tls);
+        let Some(url) = plain_url.filter(|_| !self.starttls) else {
+            return Ok(());
+        };
+
+        let sets_transport = request.is_given(&fields.url) || request.is_given(&fields.starttls);
+        for (field, pem) in [
+            (fields.certificate, &self.certificate),
+            (fields.client_tls_cert, &self.client_tls_cert),
+        ] {
+            if !pem.is_empty() && (sets_transport || request.is_given(&field)) {
+                let problem = format!(
+                    "would not be used for {url}, so passwords would be sent unencrypted; set \
+                     starttls=true or use ldaps://, or else clear the certificate"
+                );
+                return Err(RequestError::argument(field.name, problem));
+            }
+        }
+        Ok(())
     }
 
     fn check_client_certificate(&self) -> Result<(), RequestError> {

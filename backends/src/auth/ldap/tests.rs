@@ -275,6 +275,51 @@ fn invalid_settings_are_rejected_by_name() {
 }
 
 #[test]
+fn a_certificate_needs_tls_for_every_url() {
+    let (mut cluster, _) = setup(service_account());
+    let rcgen::CertifiedKey { cert, signing_key } = rcgen::generate_simple_self_signed([]).unwrap();
+    let ca = json!({"certificate": cert.pem()});
+    let client = json!({"certificate": "", "client_tls_cert": cert.pem(),
+        "client_tls_key": signing_key.serialize_pem()});
+
+    for (field, mut body) in [("certificate", ca), ("client_tls_cert", client)] {
+        for (url, starttls, is_valid) in [
+            ("ldap://a.test", false, false),
+            ("ldaps://b.test,ldap://a.test", false, false),
+            ("ldaps://a.test", false, true),
+            ("ldap://a.test", true, true),
+        ] {
+            (body["url"], body["starttls"]) = (json!(url), json!(starttls));
+            let error = cluster.write(CONFIG, body.clone()).err();
+            let expected = format!("{field}: would not be used for ldap://a.test:389");
+            assert_eq!(error.is_none(), is_valid, "{field} {url}");
+            assert!(error.is_none_or(|error| error.message.starts_with(&expected)));
+        }
+        assert!(cluster.write(CONFIG, json!({"starttls": false})).is_err());
+    }
+}
+
+#[test]
+fn a_stored_unused_certificate_blocks_neither_logins_nor_other_settings() {
+    let (mut cluster, _) = setup(json!({}));
+    let mount = cluster.rows::<tenure_core::state::Mounts>()[0].value[0].clone();
+    let stored = cluster.commit(|context, random| {
+        let mut config =
+            super::config::Config::current(&crate::request::Scope::for_mount(context, &mount))?;
+        config.certificate = "unused".to_owned();
+        let mut txn = Default::default();
+        crate::records::write(context, (mount.id, "".into()), &config, &mut txn, random)?;
+        Ok::<_, RequestError>(Plan { txn, response: () })
+    });
+    stored.unwrap();
+
+    cluster.write(CONFIG, json!({"token_ttl": "1h"})).unwrap();
+    log_in(&mut cluster, "ann", "pw").unwrap();
+    let moved = cluster.write(CONFIG, json!({"url": "ldap://b.test"}));
+    assert!(moved.unwrap_err().message.starts_with("certificate: "));
+}
+
+#[test]
 fn a_user_mapping_has_a_limited_number_of_groups() {
     let (mut cluster, _) = setup(json!({}));
     let mut write = |count: usize| {
