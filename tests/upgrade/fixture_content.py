@@ -341,8 +341,7 @@ def write_static_role_options(r: Recorder) -> None:
     failed = r.node.request("POST", "database/rotate-role/adopted")
     check(failed.status == 400, "the rotation of a missing user did not fail")
 
-    # The fixture's database accepts any password, so two roles can share a user.
-    r.write("database/static-roles/pair", manual | {"username": "blue", "alternate_username": "fixed"})
+    r.write("database/static-roles/pair", manual | {"username": "blue", "alternate_username": "green"})
     r.write("database/rotate-role/pair")
 
     for name in ("adopted", "pair"):

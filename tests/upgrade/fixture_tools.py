@@ -60,7 +60,7 @@ def postgres(server_directory: Path) -> Iterator[str]:
                 "-U",
                 "postgres",
                 "-c",
-                "CREATE ROLE fixed LOGIN",
+                "CREATE ROLE fixed LOGIN; CREATE ROLE green LOGIN",
             ]
             wait_for("PostgreSQL", lambda: run(*map(str, psql), **options))
             yield f"host=/proc/self/cwd/{home.name} dbname=postgres sslmode=disable"

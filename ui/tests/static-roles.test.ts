@@ -181,12 +181,18 @@ test("static roles: the list names the served user, and its filter finds both us
 );
 
 test("static roles: failed, overdue and interrupted rotations are reported", {}, (t) =>
-  withDatabase(t, "failing", async () => {
+  withDatabase(t, "failing", async (database) => {
+    database.sql("CREATE ROLE audit LOGIN");
     const roles = {
       healthy: { rotation_period: "24h" },
-      rejected: { rotation_period: "24h", rotation_statements: [`SELECT '${MARKUP}'::int, '{{password}}'`] },
+      rejected: {
+        username: "report_b",
+        rotation_period: "24h",
+        rotation_statements: [`SELECT '${MARKUP}'::int, '{{password}}'`],
+      },
       late: { rotation_period: "5s", username: "dropped" },
       interrupted: {
+        username: "audit",
         rotation_period: "24h",
         rotation_statements: ["SELECT pg_terminate_backend(pg_backend_pid()), '{{password}}'"],
       },

@@ -21,7 +21,9 @@ use crate::{
     limits::DATABASE_CONNECTIONS_MAX,
     password_policy,
     request::{Request, Scope},
-    secrets::database::{change::rotation_pending_error, settings, unsupported, username},
+    secrets::database::{
+        change::rotation_pending_error, settings, static_role, unsupported, username,
+    },
     x509::pem,
     x509::{pinning, rollback},
 };
@@ -126,6 +128,9 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let changes_user = old_user != connection.username;
     let changes_target = old_target != connection.target();
     connection.check_unfinished_rotation(request, changes_user, changes_target)?;
+    if changes_user {
+        static_role::check_new_admin(request, name, &connection.username)?;
+    }
 
     let verify_connection: bool = request.value_or_default(&fields.verify_connection)?;
     // A password that the request supplies and the database accepts supersedes an unfinished

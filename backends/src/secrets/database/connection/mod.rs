@@ -48,7 +48,7 @@ impl Connection {
     }
 
     /// Returns the driver and the database in which the connection creates users.
-    fn target(&self) -> (&'static str, String) {
+    pub fn target(&self) -> (&'static str, String) {
         let plugin = self.plugin();
         (plugin.driver, (plugin.database_target)(&self.url))
     }

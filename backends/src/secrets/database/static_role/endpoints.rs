@@ -114,6 +114,7 @@ pub fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         authorize_second_user(request, name)?;
     }
     role.check_alternate(request, name, &old_alternate)?;
+    role.check_added_users(request, is_new, &old_alternate)?;
 
     let config = StaticRole::FIELD.password_policy;
     let mut warnings = Vec::from_iter(credential_config::warning(request, &config)?);

@@ -3,6 +3,7 @@
 mod adoption;
 mod attempt;
 mod endpoints;
+mod ownership;
 mod schedule;
 mod timing;
 mod users;
@@ -12,8 +13,9 @@ mod tests;
 
 use tenure_core::types::{ClusterVersion, UnixMillis};
 
-pub(super) use self::endpoints::{
-    FIELDS, READ_FIELDS, credentials, delete, exists, list, read, rotate, write,
+pub(super) use self::{
+    endpoints::{FIELDS, READ_FIELDS, credentials, delete, exists, list, read, rotate, write},
+    ownership::check_new_admin,
 };
 use super::{
     change::PasswordChange,
@@ -33,8 +35,8 @@ record! {
         /// Name of the connection.
         #[prost(string, tag = 1)]
         pub db_name: String = Text, parse(unless_empty);
-        /// Database user whose password is rotated. The user must already exist, and cannot be
-        /// changed later.
+        /// Database user whose password is rotated. The user must already exist, must not have
+        /// another static role, and cannot be changed later.
         #[prost(string, tag = 2)]
         username: String = Text, parse(unless_empty);
         /// Second existing user with the same privileges. Each rotation then sets the password of

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod failures;
+mod ownership;
 mod schedules;
 mod two_users;
 
