@@ -31,6 +31,7 @@ pub(crate) mod name_template;
 pub(crate) mod names;
 pub(crate) mod node_access;
 pub(crate) mod parameters;
+pub(crate) mod patch;
 pub(crate) mod pattern;
 pub mod postgres_url;
 pub(crate) mod records;

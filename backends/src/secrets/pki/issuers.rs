@@ -16,6 +16,7 @@ use crate::{
     declare::Declared,
     errors::NOT_FOUND,
     fields::{Field, FieldKind},
+    framework::patch::check_patched,
     request::{Request, Scope},
     unsupported::Unsupported,
 };
@@ -224,6 +225,9 @@ fn update(request: &mut Request<'_>, verb: Verb) -> Result<Reply, RequestError> 
         issuer.reset();
     }
     issuer.patch(request)?;
+    if verb == Verb::Patch {
+        check_patched(&issuer.to_json().to_string())?;
+    }
     issuer.manual_chain = resolve_manual_chain(&issuer, &set.config)?;
 
     if changes(&ISSUER_NAME) {

@@ -21,6 +21,7 @@ use crate::{
     backend::{Endpoint, Reply, Verb},
     declare::{Declared, record},
     errors::NOT_FOUND,
+    framework::patch::check_patched,
     records::Record,
     request::{Request, Scope},
     unsupported::Unsupported,
@@ -335,18 +336,21 @@ fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    save(request, Role::with_defaults())
+    save(request, Role::with_defaults(), Verb::Write)
 }
 
 fn patch(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = Role::load(request, request.segment("role"))?;
-    save(request, role)
+    save(request, role, Verb::Patch)
 }
 
-fn save(request: &mut Request<'_>, mut role: Role) -> Result<Reply, RequestError> {
+fn save(request: &mut Request<'_>, mut role: Role, verb: Verb) -> Result<Reply, RequestError> {
     let key_type = role.key_type.clone();
     // `null` clears a field in a write too.
     role.patch(request)?;
+    if verb == Verb::Patch {
+        check_patched(&role.to_json().to_string())?;
+    }
 
     // The size of the previous type of key does not apply to the new one.
     if role.key_type != key_type && !request.is_given(&Role::FIELD.key_bits) {

@@ -5,7 +5,7 @@ use tenure_core::{
     token::{authorize, identify},
     types::{
         Path,
-        limits::{JSON_DEPTH_MAX, SECRET_DATA_BYTES_MAX},
+        limits::{JSON_DEPTH_MAX, JSON_VALUES_MAX, SECRET_DATA_BYTES_MAX},
     },
 };
 
@@ -97,6 +97,33 @@ fn patch_cannot_exceed_size_limit() {
         .unwrap();
     let patched = cluster.patch("kv/data/a", json!({"data": {"b": half}}));
     assert_eq!(reason(patched), "TOO_LARGE");
+}
+
+#[test]
+fn a_patch_accepts_exactly_the_results_that_a_write_accepts() {
+    let mut cluster = TestCluster::with_kv(3, 2);
+    let overhead = r#"{"data":{"a":0,"b":""}}"#.len();
+    let text = |more| json!("x".repeat(SECRET_DATA_BYTES_MAX - overhead + more));
+    let list = |more| json!(vec![0; JSON_VALUES_MAX - 3 + more]);
+
+    for (b, is_valid) in [
+        (text(0), true),
+        (text(1), false),
+        (list(0), true),
+        (list(1), false),
+    ] {
+        let written = cluster.write("kv/data/whole", json!({"data": {"a": 0, "b": b}}));
+        assert_eq!(written.is_ok(), is_valid);
+
+        let first = json!({"data": {"a": 0}});
+        cluster.write("kv/data/a", first.clone()).unwrap();
+        let patched = cluster.patch("kv/data/a", json!({"data": {"b": b}}));
+        assert_eq!(patched.is_ok(), is_valid);
+        if let Err(error) = patched {
+            assert!(error.message.starts_with("the result of the patch"));
+            assert_eq!(cluster.read("kv/data/a").unwrap()["data"], first["data"]);
+        }
+    }
 }
 
 #[test]

@@ -5,20 +5,18 @@ use tenure_core::{
     request_error::RequestError,
     state::{KvConfigRecord, KvVersionInfo, KvVersions, SecretOperation},
     token::ErrorKind,
-    types::{
-        Secret, Ttl,
-        limits::{KV_VERSIONS_DEFAULT, SECRET_DATA_BYTES_MAX},
-    },
+    types::{Secret, Ttl, limits::KV_VERSIONS_DEFAULT},
 };
+use zeroize::Zeroizing;
 
 use super::{
     DATA, DEPTH, OPTIONS, VERSION, VersionedSecret, record_change, secret_path, stored_config,
 };
 use crate::{
     backend::Reply,
-    errors::{NOT_FOUND, too_large},
+    errors::NOT_FOUND,
     fields::{Field, FieldKind},
-    framework::coercion::is_negative,
+    framework::{coercion::is_negative, patch::check_patched},
     json,
     request::{Request, Scope},
     unsupported,
@@ -107,11 +105,8 @@ pub(super) fn patch(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     let changes = request.object(&DATA)?.unwrap_or_default();
     let merged = json::merge(text(&old.ok_or(NOT_FOUND)?)?, changes)?;
-    if merged.len() > SECRET_DATA_BYTES_MAX {
-        Err(too_large(SECRET_DATA_BYTES_MAX))
-    } else {
-        add_version(request, secret, &merged)
-    }
+    check_patched(&Zeroizing::new(["{\"data\":", &merged, "}"].concat()))?;
+    add_version(request, secret, &merged)
 }
 
 fn add_version(

@@ -564,3 +564,23 @@ fn sign_verbatim_warns_that_it_ignores_the_names_of_a_role() {
         );
     }
 }
+
+#[test]
+fn patches_cannot_grow_a_role_or_an_issuer_beyond_the_limits_of_a_write() {
+    let mut pki = Pki::empty();
+    let root = json!({"common_name": "Root", "key_type": "ec"});
+    pki.post("root/generate/internal", root);
+    let urls = vec!["http://a.test"; tenure_core::types::limits::JSON_VALUES_MAX / 2];
+
+    for (path, first, second) in [
+        ("pki/roles/a", "allowed_domains", "allowed_uri_sans"),
+        ("pki/issuer/default", "ocsp_servers", "issuing_certificates"),
+    ] {
+        pki.0.write(path, json!({first: urls})).unwrap();
+        let error = pki.0.patch(path, json!({second: urls})).unwrap_err();
+        assert!(error.message.contains("limits of a write"), "{error}");
+
+        let moved = json!({first: [], second: urls});
+        pki.0.patch(path, moved).unwrap();
+    }
+}
