@@ -160,6 +160,9 @@ pub const PKI_NAMES_MAX: usize = 1_000;
 pub const PKI_NAME_BYTES_MAX: usize = 2_048;
 /// Maximum size of a CSR, or of an imported certificate or key.
 pub const PKI_CERTIFICATE_BYTES_MAX: usize = 128 << 10;
+/// Maximum number of revocations that the CRLs of one import add. They are written in one
+/// transaction.
+pub const PKI_IMPORTED_REVOCATIONS_MAX: usize = 2_000;
 /// Maximum number of principals in an SSH certificate. OpenSSH rejects more.
 pub const SSH_PRINCIPALS_MAX: usize = 256;
 /// Maximum size of the rules of a Kubernetes role.

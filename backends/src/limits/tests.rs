@@ -113,6 +113,7 @@ fn documented_data_limits_match_the_constants() {
         count(PKI_NAMES_MAX),
         bytes(PKI_NAME_BYTES_MAX),
         bytes(PKI_CERTIFICATE_BYTES_MAX),
+        count(PKI_IMPORTED_REVOCATIONS_MAX),
         count(SSH_PRINCIPALS_MAX),
         bytes(KUBERNETES_RULES_BYTES_MAX),
         count(KUBERNETES_LABELS_MAX),

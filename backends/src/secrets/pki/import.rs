@@ -1,4 +1,4 @@
-//! Imports CA certificates and private keys from PEM.
+//! Imports CA certificates, private keys and CRLs from PEM.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +13,7 @@ use super::{
     keys::{self, KEY_NAME},
     output, pem,
     private_key::KeyPair,
+    revocation::import_crls,
     store::MALFORMED,
 };
 use crate::{
@@ -54,9 +55,6 @@ const CERTIFICATE: Field = Field::new(
 .multiline()
 .unmasked();
 
-const CRL_IGNORED: &str = "the CRL in the bundle was not imported, so this mount does not report its \
-     certificates as revoked; send each of them to the revoke endpoint";
-
 const fn endpoint(
     path: &'static str,
     run: EndpointHandler,
@@ -74,7 +72,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         "issuers/import/bundle",
         import_bundle,
         &[BUNDLE],
-        "Import CA certificates and private keys. Those that the mount already has are skipped.",
+        "Import CA certificates, private keys and the revocations in their CRLs. Those that the \
+         mount already has are skipped.",
     ),
     endpoint(
         "config/ca",
@@ -108,7 +107,8 @@ pub(super) struct Bundle {
     /// DER encodings of CA certificates.
     pub certificates: Vec<Vec<u8>>,
     keys: Vec<Zeroizing<Vec<u8>>>,
-    has_crl: bool,
+    /// DER encodings of CRLs, which have not been parsed or verified.
+    crls: Vec<Vec<u8>>,
 }
 
 impl Bundle {
@@ -123,6 +123,7 @@ impl Bundle {
         for (block, number) in blocks.into_iter().zip(1_usize..) {
             let invalid = |problem: &str| invalid(&format!("block {number} {problem}"));
             match block.label.as_str() {
+                "X509 CRL" | "CRL" => bundle.crls.push(block.der.to_vec()),
                 _ if block.der.len() > PKI_CERTIFICATE_BYTES_MAX => {
                     return Err(invalid(&format!(
                         "exceeds {PKI_CERTIFICATE_BYTES_MAX} bytes"
@@ -140,13 +141,22 @@ impl Bundle {
                     None => return Err(invalid("is not a valid certificate")),
                 },
                 label if label.ends_with("PRIVATE KEY") => bundle.keys.push(block.der),
-                "X509 CRL" | "CRL" => bundle.has_crl = true,
                 "EC PARAMETERS" => {}
-                _ => return Err(invalid("is neither a certificate nor a private key")),
+                _ => {
+                    return Err(invalid(
+                        "is neither a certificate nor a private key nor a CRL",
+                    ));
+                }
             }
         }
 
+        if bundle.crls.len() > PKI_ISSUERS_MAX {
+            return Err(invalid(&format!("has more than {PKI_ISSUERS_MAX} CRLs")));
+        }
         match bundle.certificates.len().max(bundle.keys.len()) {
+            0 if !bundle.crls.is_empty() => {
+                Err(invalid("has only CRLs; add the certificate of their CA"))
+            }
             0 => Err(invalid(
                 "has no PEM block; send the contents of the file, not its name",
             )),
@@ -178,7 +188,7 @@ impl Bundle {
 
 fn import_bundle(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let bundle = Bundle::read(request, &BUNDLE)?;
-    import(request, &bundle)
+    import(request, &BUNDLE, &bundle)
 }
 
 fn import_certificates(request: &mut Request<'_>, field: &Field) -> Result<Reply, RequestError> {
@@ -187,10 +197,14 @@ fn import_certificates(request: &mut Request<'_>, field: &Field) -> Result<Reply
         let problem = "must not contain private keys; use issuers/import/bundle for those";
         return Err(RequestError::argument(field.name, problem));
     }
-    import(request, &bundle)
+    import(request, field, &bundle)
 }
 
-fn import(request: &mut Request<'_>, bundle: &Bundle) -> Result<Reply, RequestError> {
+fn import(
+    request: &mut Request<'_>,
+    field: &Field,
+    bundle: &Bundle,
+) -> Result<Reply, RequestError> {
     let parsed_keys = bundle.parse_keys(request)?;
     let mut set = IssuerSet::load(request)?;
     let mut warnings = Vec::new();
@@ -226,7 +240,7 @@ fn import(request: &mut Request<'_>, bundle: &Bundle) -> Result<Reply, RequestEr
     if !issuers.is_empty() && !issuers.iter().any(|added| has_key(&added)) {
         warnings.push("the mount has no private key for these certificates, so they cannot sign");
     }
-    warnings.extend(bundle.has_crl.then_some(CRL_IGNORED));
+    warnings.extend(import_crls(request, &mut set, (field, &bundle.crls))?);
 
     set.save(request)?;
 
@@ -255,7 +269,7 @@ fn import(request: &mut Request<'_>, bundle: &Bundle) -> Result<Reply, RequestEr
 fn import_key(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let bundle = Bundle::read(request, &BUNDLE)?;
     let parsed_keys = bundle.parse_keys(request)?;
-    let ([key], []) = (parsed_keys.as_slice(), bundle.certificates.as_slice()) else {
+    let ([key], [], []) = (&parsed_keys[..], &bundle.certificates[..], &bundle.crls[..]) else {
         return Err(RequestError::argument(
             BUNDLE.name,
             "must contain one private key and nothing else",
@@ -271,7 +285,6 @@ fn import_key(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     } else {
         warnings.push("the mount already has this key, and its name was not changed".to_owned());
     }
-    warnings.extend(bundle.has_crl.then(|| CRL_IGNORED.to_owned()));
 
     set.save(request)?;
     Ok(output::reply(

@@ -374,8 +374,21 @@ pub(super) fn invalidate(
     request: &mut Request<'_>,
     authority_id: &str,
 ) -> Result<(), RequestError> {
+    continue_after(request, authority_id, None)
+}
+
+/// Like [`invalidate`], and numbers the new CRL above one that was signed elsewhere, because clients
+/// keep the CRL with the highest number.
+pub(super) fn continue_after(
+    request: &mut Request<'_>,
+    authority_id: &str,
+    number: Option<u64>,
+) -> Result<(), RequestError> {
     let mut signatures: CrlSignatures = request.get(authority_id)?.unwrap_or_default();
     signatures.complete.digest.clear();
+    if let Some(number) = number {
+        signatures.complete.number = signatures.complete.number.max(number);
+    }
     request.put(authority_id, &signatures)
 }
 

@@ -9,6 +9,7 @@ pub(super) mod config;
 pub(super) mod crl;
 mod entries;
 pub(super) mod external_crl;
+mod import;
 pub(crate) mod ocsp;
 pub(super) mod revoke;
 #[cfg(test)]
@@ -20,7 +21,10 @@ mod tidy_settings;
 use aws_lc_rs::digest::{self, SHA256};
 use tenure_core::request_error::RequestError;
 
-pub(super) use self::revoke::{LEASE_HOOKS, lease};
+pub(super) use self::{
+    import::import_crls,
+    revoke::{LEASE_HOOKS, lease},
+};
 use super::{certificate::Certificate, serial::Serial};
 use crate::{
     backend::Reply,
@@ -48,6 +52,7 @@ pub(super) struct Revocation {
     #[prost(string, tag = "4")]
     authority: String,
     /// The hash of the certificate's signed part. Imported certificates can share a serial number.
+    /// Empty if the certificate is known only from an imported CRL.
     #[prost(bytes = "vec", tag = "5")]
     fingerprint: Vec<u8>,
 }
@@ -59,6 +64,15 @@ impl Record for Revocation {
 impl Revocation {
     pub fn load(scope: &Scope<'_>, serial: &Serial) -> Result<Option<Self>, RequestError> {
         scope.get(&serial.to_string())
+    }
+
+    /// Returns whether a new revocation with the same serial number is for the same certificate.
+    fn is_repeated_by(&self, new: &Self) -> bool {
+        if self.fingerprint.is_empty() {
+            self.authority == new.authority
+        } else {
+            self.fingerprint == new.fingerprint
+        }
     }
 }
 

@@ -156,7 +156,11 @@ impl Revocation {
     }
 
     /// Stores the revocation and its CRL entry.
-    fn save(&self, request: &mut Request<'_>, serial: &Serial) -> Result<(), RequestError> {
+    pub(super) fn save(
+        &self,
+        request: &mut Request<'_>,
+        serial: &Serial,
+    ) -> Result<(), RequestError> {
         request.put(&serial.to_string(), self)?;
         entries::add(request, serial, self)
     }
@@ -259,7 +263,7 @@ fn revoke_requested(
     let new = Revocation::new(request, &certificate, issuer)?;
     let is_expired = certificate.not_after < request.context.now.as_seconds();
     let revocation = match Revocation::load(request, &certificate.serial)? {
-        Some(earlier) if earlier.fingerprint == new.fingerprint => earlier,
+        Some(earlier) if earlier.is_repeated_by(&new) => earlier,
         Some(_) => return Err(serial_in_use()),
         None if is_expired && !CrlConfig::load(request)?.allow_expired => {
             let warning = "the certificate was not revoked, because it has already expired; to \
@@ -311,7 +315,7 @@ fn revoke_issuer(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             request.put(&serial.to_string(), &new)?;
         }
         // The certificate may have been revoked before it was imported.
-        let earlier = earlier.filter(|earlier| earlier.fingerprint == new.fingerprint);
+        let earlier = earlier.filter(|earlier| earlier.is_repeated_by(&new));
         if !is_root && earlier.is_none() {
             entries::add(request, serial, &new)?;
         }

@@ -2,6 +2,7 @@
 //! `x509-ocsp` crates, which the engine does not use to encode them.
 
 mod crl;
+mod import;
 mod ocsp;
 mod revoke;
 mod tidy;

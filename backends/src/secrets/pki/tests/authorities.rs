@@ -340,7 +340,7 @@ fn cross_signing_keeps_the_signature_algorithm() {
 }
 
 #[test]
-fn an_imported_ca_can_have_a_large_path_length_and_a_crl() {
+fn an_imported_ca_can_have_a_large_path_length() {
     let (key, mut params) = (
         rcgen::KeyPair::generate().unwrap(),
         rcgen::CertificateParams::default(),
@@ -349,17 +349,10 @@ fn an_imported_ca_can_have_a_large_path_length_and_a_crl() {
     let extension =
         rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 19], constraints(0x7fff_ffff));
     params.custom_extensions.push(extension);
-    let crl = crate::x509::pem::encode("X509 CRL", &sequence(&[]));
-    let bundle = params.self_signed(&key).unwrap().pem() + &key.serialize_pem() + &crl;
+    let bundle = params.self_signed(&key).unwrap().pem() + &key.serialize_pem();
     let data = json!({"pem_bundle": bundle.replace("-----END", "\n-----END")}).to_string();
     let (mut pki, request) = (Pki::empty(), TestRequest::Write(data.as_bytes()));
-    let imported = pki.0.request("pki/issuers/import/bundle", request).unwrap();
-    assert!(
-        imported
-            .warnings
-            .concat()
-            .contains("CRL in the bundle was not imported")
-    );
+    pki.0.request("pki/issuers/import/bundle", request).unwrap();
 
     let csr = csr(&name(&[("2.5.4.3", "Team")]), &[]);
     let signed = pki.post("root/sign-intermediate", json!({"csr": csr}));

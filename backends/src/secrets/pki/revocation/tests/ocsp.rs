@@ -41,6 +41,12 @@ fn statuses(reply: Result<Reply, RequestError>, signer: &[u8]) -> Vec<&'static s
     statuses.collect()
 }
 
+/// Returns the status of one certificate of an issuer.
+pub(super) fn status_of(cluster: &mut TestCluster, issuer: &str, serial: &str) -> &'static str {
+    let ca = download(cluster, &format!("issuer/{issuer}/der")).body;
+    statuses(post(cluster, &request(&ca, &[serial])), &ca)[0]
+}
+
 fn post(cluster: &mut TestCluster, request: &str) -> Result<Reply, RequestError> {
     send(cluster, Verb::Write, "ocsp", &json!({"request": request}))
 }
