@@ -191,14 +191,12 @@ impl Reads {
         vote: Option<Vote>,
         active_term: Option<u64>,
     ) -> Result<ReadPoint, ReadError> {
-        // The proof is that of `confirm_with_vote`: both votes are still in this term. The lease
-        // path checks this node's vote, and finds the index without waking openraft's task.
+        // This finds the index without waking openraft's task.
         if let Some(term) = active_term
             && vote.is_some_and(|vote| vote.leader_id.term == term)
-            && let Some(point) = self
-                .confirmer
-                .confirm_by_lease(term, self.state.applied().index)
-            && self.confirmer.is_quorum_with(member)
+            && let Some(point) =
+                self.confirmer
+                    .confirm_by_votes(term, self.state.applied().index, member)
         {
             reached("member's read confirmed without openraft");
             return Ok(point);
@@ -224,12 +222,17 @@ impl Reads {
         active_term: Option<u64>,
         deadline: Instant,
     ) -> Result<(View, u64), ReadError> {
-        let by_lease = |term| {
-            self.confirmer
-                .confirm_by_lease(term, self.state.applied().index)
+        let without_round = |term| {
+            let confirmer = &self.confirmer;
+            let applied = self.state.applied().index;
+            confirmer.confirm_by_lease(term, applied).or_else(|| {
+                let point = confirmer.confirm_by_votes(term, applied, *confirmer.raft.node_id())?;
+                reached("read confirmed by the only voter");
+                Some(point)
+            })
         };
         let point = match consistency {
-            Consistency::Lease => match active_term.and_then(by_lease) {
+            Consistency::Lease => match active_term.and_then(without_round) {
                 Some(point) => point,
                 None => self.wait_for_round(&self.lease, deadline).await?,
             },

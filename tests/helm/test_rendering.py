@@ -169,9 +169,9 @@ class Rendering(unittest.TestCase):
         self.assertEqual(template(render("--set", "server.ha.replicas=5")), before)
         self.assertNotEqual(template(render("--set", "server.logLevel=debug")), before)
 
-    def test_reads_can_be_confirmed_by_a_quorum(self) -> None:
-        resources = render("--set", "server.ha.raft.readConfirmation=quorum")
-        self.assertRegex(str(resources), r'storage "raft" \{[^}]*read_confirmation = "quorum"')
+    def test_reads_can_be_confirmed_by_a_lease(self) -> None:
+        resources = render("--set", "server.ha.raft.readConfirmation=lease")
+        self.assertRegex(str(resources), r'storage "raft" \{[^}]*read_confirmation = "lease"')
         self.assertNotIn("read_confirmation", str(variant("default")))
 
     def test_state_checks_are_configured_on_voters_and_read_replicas(self) -> None:

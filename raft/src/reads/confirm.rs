@@ -173,6 +173,23 @@ impl ReadConfirmer {
         })
     }
 
+    /// Like [`Self::confirm_by_lease`], without a clock, if this node and `member` are a quorum.
+    /// `member` is this node, or had its vote in `term` after the read began. The proof is that of
+    /// [`Self::confirm_with_vote`].
+    ///
+    /// Every change of voters passes through a joint configuration (`membership::steps`), and openraft
+    /// publishes that before it proposes the one that follows. So an outdated membership cannot hide a
+    /// quorum that has neither of the two.
+    pub fn confirm_by_votes(&self, term: u64, applied: u64, member: NodeId) -> Option<ReadPoint> {
+        let is_confirmed = applied >= self.log.last_index()
+            && self.is_quorum_with(member)
+            && self.log.vote()?.leader_id.term == term;
+        is_confirmed.then(|| ReadPoint {
+            index: applied,
+            time_ms: self.clock.now_ms(),
+        })
+    }
+
     /// Returns whether a lease still holds after an acknowledgement was counted. A voter may have
     /// reported a shorter one in that very acknowledgement.
     fn is_lease_intact(&self, lease: Duration) -> bool {
@@ -212,7 +229,7 @@ impl ReadConfirmer {
     }
 
     /// Returns whether this node and `member` are a quorum.
-    pub fn is_quorum_with(&self, member: NodeId) -> bool {
+    fn is_quorum_with(&self, member: NodeId) -> bool {
         let pair = [member, *self.raft.node_id()];
         is_quorum(self.membership().membership(), |id| pair.contains(&id))
     }

@@ -85,9 +85,9 @@ impl Default for RaftTiming {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReadConfirmation {
     /// By a recent response of a quorum. This assumes that its clock runs while it is paused.
-    #[default]
     Lease,
     /// By a round trip to a quorum that starts after the read.
+    #[default]
     Quorum,
 }
 

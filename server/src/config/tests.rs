@@ -53,7 +53,7 @@ storage "raft" {
   }
   snapshot_threshold_bytes = 33554432
   trailing_logs = 20000
-  read_confirmation = "quorum"
+  read_confirmation = "lease"
   cache_size_bytes = 16777216
   retry_join {
     leader_peer_addr = "tenure-1.tenure:8201"
@@ -110,7 +110,7 @@ fn full_configuration_is_parsed() {
     assert_eq!(storage.timing.election_max_ms, 1000);
     assert_eq!(storage.snapshot_threshold_bytes, 32 << 20);
     assert_eq!(storage.trailing_logs, 20_000);
-    assert_eq!(storage.read_confirmation, ReadConfirmation::Quorum);
+    assert_eq!(storage.read_confirmation, ReadConfirmation::Lease);
     assert_eq!(storage.cache_size_bytes, 16 << 20);
     assert_eq!(
         storage.retry_join[0].peer_addr.to_string(),

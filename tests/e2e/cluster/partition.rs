@@ -70,7 +70,7 @@ async fn start_cluster_on(scenario: &Scenario, network: &Network) -> TestResult<
 
 /// The active node is isolated while clients write through every node.
 ///
-/// Fails if the leader reads local state without checking its leader lease, and so returns a
+/// Fails if the leader reads local state without confirming that it leads, and so returns a
 /// revoked token.
 #[test]
 #[ignore = "system: namespaces"]

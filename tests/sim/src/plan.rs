@@ -31,6 +31,9 @@ const TENANTS_PERIOD: u64 = 4;
 /// The round trip to a distant non-voter.
 const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(100);
 
+/// One seed in this many starts with a single voter.
+const SINGLE_VOTER_PERIOD: u64 = 29;
+
 /// The settings of one run.
 #[derive(Debug)]
 pub struct Plan {
@@ -118,6 +121,8 @@ impl Plan {
 
         let mut plan = if seed % LIVENESS_PERIOD == LIVENESS_PERIOD - 1 {
             plan.with_liveness(Liveness::new(liveness_runs, random), random)
+        } else if seed % SINGLE_VOTER_PERIOD == SINGLE_VOTER_PERIOD - 1 {
+            plan.with_single_voter()
         } else if random.chance(30) {
             plan.with_degraded_standby()
         } else {
@@ -229,7 +234,7 @@ impl Plan {
             is_audited: random.chance(40),
             checks_states_often: random.chance(60),
             // A read lease relies on a clock that keeps running.
-            confirms_reads_by_quorum: faults.contains(&Fault::Freeze) || random.chance(5),
+            confirms_reads_by_quorum: faults.contains(&Fault::Freeze) || random.chance(75),
             limits: if random.chance(40) {
                 SmallLimits::choose(random, non_voters == 1)
             } else {
@@ -350,10 +355,23 @@ impl Plan {
             length: self.length * 5,
             limits: SmallLimits::default(),
             checks_states_often: false,
-            confirms_reads_by_quorum: false,
+            confirms_reads_by_quorum: true,
             is_audited: false,
             faults: Vec::new(),
             workloads: Vec::new(),
+            ..self
+        }
+    }
+
+    /// The only voter confirms its reads alone, while machines freeze and a second voter comes and goes.
+    fn with_single_voter(self) -> Self {
+        Self {
+            nodes: 3,
+            non_voters: 2,
+            faults: vec![Fault::ChangeRole, Fault::Freeze, Fault::Isolate],
+            confirms_reads_by_quorum: true,
+            recovers: false,
+            loses_region: false,
             ..self
         }
     }

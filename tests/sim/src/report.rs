@@ -38,6 +38,7 @@ const PATHS: &[&str] = &[
     "majority served beside a disabled node",
     "marker raised at startup",
     "member's read confirmed without openraft",
+    "read confirmed by the only voter",
     "namespace created again",
     "non-voters lost without a failed call",
     "past events indexed by topic",

@@ -113,7 +113,7 @@ async fn a_leaders_lease_is_not_enough_for_a_members_read() {
         &Handle::current(),
     );
 
-    wait_until("the lease holds", || async {
+    wait_until("the leader has applied its log", || async {
         let term = log.vote().map_or(0, |vote| vote.leader_id.term);
         confirms_at_once(&reads, term, 2, Some(term))
     })

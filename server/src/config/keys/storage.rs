@@ -95,9 +95,10 @@ pub const RAFT: KeyTable = KeyTable {
         key(
             "read_confirmation",
             TEXT,
-            || "lease".into(),
-            "How the active node confirms that it still leads before a read: `lease` or `quorum`. \
-             Use `quorum` on all nodes if a hypervisor can pause them and stop their clocks.",
+            || "quorum".into(),
+            "How the active node confirms that it still leads before a read: `quorum` or `lease`. \
+             `lease` saves a round trip, but a node whose clock a hypervisor has stopped can then accept \
+             revoked tokens.",
         ),
         STATE_CHECK,
         STATE_CHECK_INTERVAL,

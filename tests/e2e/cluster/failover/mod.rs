@@ -89,7 +89,7 @@ fn all_nodes_killed_at_once() {
 /// The active node is paused through an election, and resumes with queued requests. It must not
 /// serve them as if it were still active.
 ///
-/// Fails if the leader reads local state without checking its leader lease.
+/// Fails if the leader reads local state without confirming that it leads.
 #[test]
 #[ignore = "system: elections"]
 fn paused_leader_serves_no_stale_reads() {

@@ -278,6 +278,12 @@ impl Injector {
                 operator::wait_for_all_members(client).await;
             }
             Fault::ChangeRole => {
+                // The only voter cannot be demoted.
+                let node = if world.plan.voters() == 1 {
+                    node.max(1)
+                } else {
+                    node
+                };
                 let is_non_voter = world.plan.non_voter_nodes().contains(&node);
                 let mut change = pin!(operator::set_role(client, node, !is_non_voter));
                 tokio::select! {
