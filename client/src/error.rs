@@ -281,6 +281,15 @@ impl Error {
                 .contains_key(tenure_proto::ONLY_OWN_LEASES_SEARCHED)
     }
 
+    /// Returns whether [`Client::revoke_self`](crate::Client::revoke_self) failed because the token is
+    /// unknown, expired or revoked. Outside its namespace or CIDR blocks, a token is rejected but stays valid.
+    pub fn is_unknown_token(&self) -> bool {
+        self.reason() == Some(INVALID_TOKEN)
+            && !self
+                .metadata()
+                .contains_key(tenure_proto::TOKEN_MAY_BE_VALID)
+    }
+
     /// Creates the error for an invalid credential. `cause` is why it could not be replaced.
     pub(crate) fn expired(cause: Option<&Error>) -> Self {
         let mut message = "the credential has expired or was revoked".to_owned();

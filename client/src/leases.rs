@@ -79,8 +79,8 @@ impl Client {
         }
     }
 
-    /// Revokes the leases under a prefix, in one commit. Without sudo on the path, only the caller's own
-    /// leases are revoked; [`Client::revoke_prefix_with_response`] reports whether that happened.
+    /// Revokes the leases under a prefix, in one commit. Requires sudo on the path; see
+    /// [`Client::revoke_own_leases`].
     pub async fn revoke_prefix(&self, prefix: &str) -> Result<(), Error> {
         self.revoke_prefix_with_response(prefix).await.map(drop)
     }
@@ -92,11 +92,35 @@ impl Client {
     ) -> Result<v1::RevokePrefixResponse, Error> {
         let request = v1::RevokePrefixRequest {
             prefix: prefix.to_owned(),
-            force: false,
-            no_wait: false,
+            ..v1::RevokePrefixRequest::default()
         };
         // A retry would also revoke leases that were granted in between.
-        self.invoke(request).await
+        let response = self.invoke(request).await?;
+
+        // During a rolling upgrade, an active node of 0.8.0 reports this as a success.
+        if response.own_leases_only {
+            let message = "only your own leases were revoked; those of other tokens require sudo";
+            return Err(Error::from_reason("PERMISSION_DENIED", message));
+        }
+        Ok(response)
+    }
+
+    /// Revokes the leases of the client's own token under a prefix, which needs no sudo.
+    pub async fn revoke_own_leases(&self, prefix: &str) -> Result<v1::RevokePrefixResponse, Error> {
+        let request = v1::RevokePrefixRequest {
+            prefix: prefix.to_owned(),
+            own_leases_only: true,
+            ..v1::RevokePrefixRequest::default()
+        };
+        let response = self.invoke(request).await?;
+
+        // During a rolling upgrade, a node of 0.8.0 ignores the field.
+        if !response.own_leases_only {
+            let message =
+                "the server is too old for own_leases_only, and revoked the leases of all tokens";
+            return Err(Error::from_reason("NOT_OFFERED", message));
+        }
+        Ok(response)
     }
 
     /// Returns a page of the leases under a prefix, which may be empty to match all.
@@ -150,7 +174,7 @@ impl Client {
         let request = v1::RevokePrefixRequest {
             prefix: prefix.to_owned(),
             force: true,
-            no_wait: false,
+            ..v1::RevokePrefixRequest::default()
         };
         self.invoke(request).await
     }

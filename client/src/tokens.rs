@@ -4,12 +4,7 @@ use std::time::Duration;
 
 use tenure_proto::v1;
 
-use crate::{
-    call::Client,
-    error::{Error, INVALID_TOKEN},
-    retry::Idempotency,
-    secret::Secret,
-};
+use crate::{call::Client, error::Error, retry::Idempotency, secret::Secret};
 
 /// Converts a duration to protobuf, and fails if it is out of range.
 pub(crate) fn try_proto_duration(duration: Duration) -> Result<prost_types::Duration, Error> {
@@ -97,8 +92,9 @@ impl Client {
         require_auth(response.auth)
     }
 
-    /// Revokes a token and its descendants. Succeeds even if the token does not exist. Returns the
-    /// server's warnings, such as that nothing was revoked, or that no root token is left.
+    /// Revokes a token and its descendants. Succeeds even if the token does not exist, but not for an
+    /// accessor or other text that is not a token ID. Returns the server's warnings, such as that nothing
+    /// was revoked, or that no root token is left.
     pub async fn revoke_token(&self, token: &Secret) -> Result<Vec<String>, Error> {
         let request = v1::RevokeTokenRequest {
             token: token.expose().to_owned(),
@@ -115,9 +111,7 @@ impl Client {
         match self.invoke_as(Idempotency::Repeatable, request).await {
             Ok(response) => Ok(response.warnings),
             // An earlier attempt has revoked the token.
-            Err(error)
-                if error.reason() == Some(INVALID_TOKEN) && error.follows_unknown_outcome() =>
-            {
+            Err(error) if error.is_unknown_token() && error.follows_unknown_outcome() => {
                 Ok(Vec::new())
             }
             Err(error) => Err(error),

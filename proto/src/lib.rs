@@ -41,6 +41,9 @@ pub const PREFIX_HAS_NO_LEASES: &str = "prefix_has_no_leases";
 /// Error metadata key: only the caller's own leases were searched.
 pub const ONLY_OWN_LEASES_SEARCHED: &str = "among_own";
 
+/// Error metadata key: `INVALID_TOKEN` does not mean that the caller's token is revoked.
+pub const TOKEN_MAY_BE_VALID: &str = "may_be_valid";
+
 /// Error metadata key: the second factors that a login needs, as a JSON object.
 pub const MFA_REQUIREMENT: &str = "mfa_requirement";
 

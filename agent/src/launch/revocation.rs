@@ -151,28 +151,23 @@ impl Ledger {
             .rev()
             .filter(|login| !login.accessor.is_empty())
         {
-            match unless_gone(login.client.revoke_self().await.map(drop)) {
-                Ok(()) => leases.retain(|_, owner| !owner.has_same_token(login)),
-                Err(error) => {
+            match login.client.revoke_self().await {
+                Err(error) if !error.is_unknown_token() => {
                     tracing::warn!(target: LOG, %error, "failed to revoke the token; it expires with its TTL")
                 }
+                _ => leases.retain(|_, owner| !owner.has_same_token(login)),
             }
         }
 
         join_all(leases.iter().map(async |(lease, owner)| {
-            if let Err(error) = unless_gone(revoke_lease(&owner.client, lease).await) {
+            // A rejected token may belong to a disabled entity, whose leases remain.
+            if let Err(error) = revoke_lease(&owner.client, lease).await
+                && error.code() != Code::NotFound
+            {
                 tracing::warn!(target: LOG, lease, %error, "failed to revoke a lease; it expires with its TTL");
             }
         }))
         .await;
-    }
-}
-
-/// Treats a token or lease that no longer exists as revoked.
-fn unless_gone(result: Result<(), Error>) -> Result<(), Error> {
-    match result {
-        Err(error) if matches!(error.code(), Code::NotFound | Code::Unauthenticated) => Ok(()),
-        result => result,
     }
 }
 

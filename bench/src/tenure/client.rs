@@ -241,9 +241,9 @@ impl LeaseCreator {
     pub async fn revoke_all(&mut self) -> Outcome<()> {
         let request = RevokePrefixRequest {
             prefix: self.path.clone(),
-            force: false,
             // Do not wait for external credentials to be revoked.
             no_wait: true,
+            ..RevokePrefixRequest::default()
         };
         let call = with_token(request, &self.client.root);
         self.client

@@ -23,10 +23,14 @@ fn unknown_lease() -> Status {
     error_status(Code::NotFound, "LEASE_NOT_FOUND", Some("no"))
 }
 
+fn marked(code: Code, reason: &str, key: &str) -> Status {
+    let metadata = HashMap::from([(key.to_owned(), "true".to_owned())]);
+    let details = ErrorDetails::with_error_info(reason, "tenure", metadata);
+    Status::with_error_details(code, "", details)
+}
+
 fn unknown_among_own() -> Status {
-    let metadata = HashMap::from([("among_own".to_owned(), "true".to_owned())]);
-    let details = ErrorDetails::with_error_info("LEASE_NOT_FOUND", "tenure", metadata);
-    Status::with_error_details(Code::NotFound, "", details)
+    marked(Code::NotFound, "LEASE_NOT_FOUND", "among_own")
 }
 
 /// Makes a call whose first attempts get `failures`. If it fails, returns whether it was applied.
@@ -87,6 +91,10 @@ async fn an_invalid_token_is_a_success_only_for_its_own_interrupted_revocation()
         let failures = [interrupted(applied), invalid_token()];
         assert_eq!(outcome(failures, Client::revoke_self).await, expected);
     }
+
+    let unusable = marked(Code::Unauthenticated, "INVALID_TOKEN", "may_be_valid");
+    let unconfirmed = outcome([interrupted("maybe"), unusable], Client::revoke_self);
+    assert_eq!(unconfirmed.await, Err(Applied::Maybe));
 
     let failures = [interrupted("maybe"), invalid_token()];
     let other = outcome(failures, async |client| client.revoke_accessor("a").await);

@@ -23,8 +23,10 @@ pub struct RenewMalformedLease;
 pub struct RevokeLease(pub LeaseId);
 /// Revoke all leases under a prefix.
 pub enum RevokePrefix {
-    /// Revoke the leases that the caller is allowed to revoke.
+    /// Revoke the leases of all tokens. `revoke_prefix` itself requires `sudo` for it.
     Normal(Path),
+    /// Revoke only the caller's leases, even if it has `sudo`.
+    Own(Path),
     /// Revoke all leases, even if the external system fails to revoke their credentials. For
     /// operators.
     Forced(Path),
@@ -95,8 +97,13 @@ impl RevokePrefix {
     /// Returns the prefix to revoke.
     pub fn prefix(&self) -> &Path {
         match self {
-            Self::Normal(prefix) | Self::Forced(prefix) => prefix,
+            Self::Normal(prefix) | Self::Own(prefix) | Self::Forced(prefix) => prefix,
         }
+    }
+
+    /// Returns whether the revocation covers only the caller's leases.
+    pub fn is_own(&self) -> bool {
+        matches!(self, Self::Own(_))
     }
 }
 
@@ -104,7 +111,7 @@ impl Action for RevokePrefix {
     fn required_access(&self) -> RequiredAccess<'_> {
         let path = |endpoint, prefix: &Path| format!("sys/leases/{endpoint}/{}", prefix.as_str());
         match self {
-            Self::Normal(prefix) => {
+            Self::Normal(prefix) | Self::Own(prefix) => {
                 RequiredAccess::new(Operation::Update, path("revoke-prefix", prefix))
             }
             Self::Forced(prefix) => {

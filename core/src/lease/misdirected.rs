@@ -10,12 +10,56 @@ use crate::{
     types::{LeaseId, Path},
 };
 
-/// Rejects a prefix that is meant for another namespace, and would revoke nothing in this one.
+/// Rejects a prefix that is meant for another namespace or for an auth method, and would revoke nothing.
 pub(super) fn check_revocation(permit: &Permit<'_, RevokePrefix>) -> Result<(), LeaseError> {
-    match prefix_warning(permit)? {
-        Some(problem) => require_leases(permit.context, permit.action.prefix(), problem),
-        None => Ok(()),
+    let prefix = permit.action.prefix();
+    if let Some(problem) = prefix_warning(permit)? {
+        return require_leases(permit.context, prefix, problem);
     }
+
+    if !permit.action.is_own()
+        && names_auth_method(permit.context, prefix)?
+        && !has_leases(permit.context, prefix)?
+    {
+        let problem = format!(
+            "no lease is under it, and an auth method's path starts with auth/; revoke `auth/{}`",
+            prefix.as_str()
+        );
+        return Err(LeaseError::argument("prefix", problem));
+    }
+
+    Ok(())
+}
+
+/// Returns whether the prefix covers an auth method, or is one of its login paths, without `auth/`. A
+/// secrets engine of the same name takes precedence over the former, so that its revocation can be
+/// repeated.
+fn names_auth_method(context: Context<'_>, prefix: &Path) -> Result<bool, LeaseError> {
+    // A revocation must not conflict with changes to mounts.
+    let view = context.view.fork();
+    let table = context.cache.mounts.singleton(&view)?;
+    let token_store = token_mount(&view)?;
+    let enabled = table.iter().flat_map(|mounts| mounts.iter());
+    let given = format!("{}/", prefix.as_str());
+
+    let (mut covers_method, mut covers_engine) = (false, false);
+    for mount in enabled.map(|mount| &mount.path).chain([&token_store.path]) {
+        let mount = format!("{}/", mount.as_str());
+        let Some(name) = mount.strip_prefix("auth/") else {
+            covers_engine |= mount.starts_with(&given) || given.starts_with(&mount);
+            continue;
+        };
+
+        let endpoint = given
+            .strip_prefix(name)
+            .and_then(|rest| rest.split('/').next());
+        if matches!(endpoint, Some("login" | "create" | "create-orphan")) {
+            return Ok(true);
+        }
+        covers_method |= name.starts_with(&given);
+    }
+
+    Ok(covers_method && !covers_engine)
 }
 
 /// Rejects a prefix that is meant for a descendant, and would list nothing in this namespace.
@@ -66,7 +110,7 @@ pub fn prefix_warning(permit: &Permit<'_, RevokePrefix>) -> Result<Option<String
     let context = permit.context;
     let prefix = permit.action.prefix();
     let endpoint = match permit.action {
-        RevokePrefix::Normal(_) => "revoke-prefix",
+        RevokePrefix::Normal(_) | RevokePrefix::Own(_) => "revoke-prefix",
         RevokePrefix::Forced(_) => "revoke-force",
     };
 

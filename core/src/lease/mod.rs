@@ -49,4 +49,4 @@ pub use revoke::{key_of_lease, revoke, revoke_prefix};
 pub(crate) use revoke::{revoke_namespace, write_prefix_tombstone};
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

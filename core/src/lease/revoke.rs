@@ -73,35 +73,39 @@ fn revoke_token(
     Ok(Plan { txn, response: () })
 }
 
-/// Revokes the leases under a prefix that the caller may manage.
+/// Revokes the leases under a prefix.
 ///
-/// With `sudo`, one tombstone (a revocation record that every node holds in memory) revokes any
-/// number of leases, and tokens issued under the prefix are revoked too. Without it, the caller's
-/// own leases are deleted immediately, up to a limit: letting every token write tombstones could
+/// One tombstone (a revocation record that every node holds in memory) revokes any number of leases,
+/// and tokens issued under the prefix are revoked too. That requires `sudo`. The caller's own leases
+/// are instead deleted immediately, up to a limit: letting every token write tombstones could
 /// exhaust the memory of every node.
 pub fn revoke_prefix(
     permit: &Permit<'_, RevokePrefix>,
     random: &mut dyn Random,
 ) -> Result<Plan<()>, LeaseError> {
-    misdirected::check_revocation(permit)?;
-
-    if permit.has_sudo() {
-        return Ok(write_prefix_tombstone(
-            permit.context,
-            permit.action.prefix(),
-            random,
-        )?);
-    }
-    if token::issues_tokens(permit.action.prefix()) {
-        let operation = "revoke tokens by path prefix";
+    let prefix = permit.action.prefix();
+    let covers_tokens = token::issues_tokens(prefix);
+    if !permit.has_sudo() && !permit.action.is_own() {
+        let operation = if covers_tokens {
+            "revoke tokens by path prefix"
+        } else {
+            "revoke a prefix, unless the request has own_leases_only (-own in the CLI)"
+        };
         return Err(TokenError::from(MissingPrivilege::NoSudo(operation)).into());
     }
+    misdirected::check_revocation(permit)?;
+
+    if !permit.action.is_own() {
+        return Ok(write_prefix_tombstone(permit.context, prefix, random)?);
+    }
+    if covers_tokens {
+        let problem = "cannot be combined with a prefix under auth/, which revokes tokens";
+        return Err(LeaseError::argument("own_leases_only", problem));
+    }
+
     let mut txn = Txn::default();
-    let prefix = permit
-        .context
-        .view
-        .name_chain(permit.action.prefix().segments());
-    revoke_caller_leases(permit, &mut txn, &prefix)?;
+    let chain = permit.context.view.name_chain(prefix.segments());
+    revoke_caller_leases(permit, &mut txn, &chain)?;
     Ok(Plan { txn, response: () })
 }
 

@@ -13,12 +13,26 @@ mod watched;
 use super::*;
 use crate::{
     state::{Leases, LeasesByToken},
-    token::{Context, TokenError, authorize, identify, tests::TestCluster},
+    token::{Context, Permit, TokenError, authorize, identify, tests::TestCluster},
     types::{LeaseId, Path, Secret, TokenId, TtlRequest},
 };
 
 fn path(text: &str) -> Path {
     Path::parse(text).unwrap()
+}
+
+/// Authorizes the revocation of all leases under a prefix, or without `sudo`, of the caller's own.
+pub(crate) fn widest_prefix_permit<'a>(
+    context: Context<'a>,
+    caller: &TokenId,
+    prefix: &str,
+) -> Result<Permit<'a, RevokePrefix>, TokenError> {
+    let caller = identify(context, caller)?;
+    let all = authorize(context, &caller, RevokePrefix::Normal(path(prefix)))?;
+    if all.has_sudo() {
+        return Ok(all);
+    }
+    authorize(context, &caller, RevokePrefix::Own(path(prefix)))
 }
 
 fn request(ttl: TtlRequest) -> GrantRequest {
@@ -89,11 +103,10 @@ impl TestCluster {
         })
     }
 
+    /// Revokes all leases under a prefix, or without `sudo`, the caller's own.
     fn revoke_leases(&mut self, caller: &TokenId, prefix: &str) -> Result<(), LeaseError> {
         self.commit(|context, random| {
-            let caller = identify(context, caller)?;
-            let action = RevokePrefix::Normal(path(prefix));
-            revoke_prefix(&authorize(context, &caller, action)?, random)
+            revoke_prefix(&widest_prefix_permit(context, caller, prefix)?, random)
         })
     }
 

@@ -166,9 +166,11 @@ impl TokenEntry {
     /// Returns whether the token may make requests in `namespace`, which must be its own or a
     /// descendant. Its own and its ancestors' entities must exist and be enabled.
     fn is_usable_in(&self, namespace: &Namespace) -> bool {
-        self.namespace().contains(namespace)
-            && !self.is_blocked_by_own_entity()
-            && !self.is_blocked_by_ancestor_entity()
+        self.namespace().contains(namespace) && !self.is_blocked()
+    }
+
+    fn is_blocked(&self) -> bool {
+        self.is_blocked_by_own_entity() || self.is_blocked_by_ancestor_entity()
     }
 
     pub(super) fn is_blocked_by_own_entity(&self) -> bool {
@@ -259,6 +261,16 @@ impl ValidatedAt {
 }
 
 impl CallerToken {
+    fn new(context: Context<'_>, id: &TokenId, entry: TokenEntry) -> Self {
+        Self {
+            id: Arc::new(id.clone()),
+            entry: Arc::new(entry),
+            validated_at: ValidatedAt::from_context(context),
+            use_counted: false,
+            last_use: false,
+        }
+    }
+
     /// Returns the caller, validated against this view and time. Validation is skipped if it was
     /// already done with the same view and time, since the rows that it depends on are then in the
     /// view's read set.
@@ -297,9 +309,10 @@ impl CallerToken {
         self.entry.record.policies.is_root()
     }
 
-    /// Returns whether each request spends one of the token's uses. See [`super::spend_use`].
+    /// Returns whether each request spends one of the token's uses. See [`super::spend_use`]. A token
+    /// that an entity blocks can only revoke itself, which then spends none.
     pub fn is_use_limited(&self) -> bool {
-        self.entry.record.uses_left.is_some()
+        self.entry.record.uses_left.is_some() && !self.entry.is_blocked()
     }
 
     /// Returns whether this request is the token's last use.
@@ -316,13 +329,26 @@ pub fn identify(context: Context<'_>, id: &TokenId) -> Result<CallerToken, Token
     {
         return Err(TokenError::InvalidToken);
     }
-    Ok(CallerToken {
-        id: Arc::new(id.clone()),
-        entry: Arc::new(entry),
-        validated_at: ValidatedAt::from_context(context),
-        use_counted: false,
-        last_use: false,
-    })
+    Ok(CallerToken::new(context, id, entry))
+}
+
+/// Like [`identify`], for a token that revokes itself. A disabled entity does not block that, because
+/// the token would work again once the entity is enabled.
+///
+/// # Errors
+/// Fails with [`TokenError::NotUsableHere`] if the token is valid, so that the caller does not take
+/// it for revoked.
+pub fn identify_for_revocation(
+    context: Context<'_>,
+    id: &TokenId,
+) -> Result<CallerToken, TokenError> {
+    let entry = find(context, id)?.ok_or(TokenError::InvalidToken)?;
+    if !entry.namespace().contains(context.namespace())
+        || !entry.record.bound_cidrs.allows(context.remote)
+    {
+        return Err(TokenError::NotUsableHere);
+    }
+    Ok(CallerToken::new(context, id, entry))
 }
 
 /// Returns the namespace of a valid token, whatever the context's is. This does not authenticate it.

@@ -18,6 +18,12 @@ pub enum TokenError {
     /// indistinguishable.
     #[error("the token is not valid")]
     InvalidToken,
+    /// A valid token tried to revoke itself outside its namespace or its bound CIDRs.
+    #[error(
+        "permission denied: the token is not valid in this namespace or from this address, so it \
+         was not revoked; revoke it by accessor"
+    )]
+    NotUsableHere,
     /// The login credentials are wrong, or the client's address is not allowed. The cases are
     /// indistinguishable, so that a correct guess is not confirmed.
     #[error("invalid username or password")]
@@ -181,7 +187,7 @@ impl TokenError {
     /// Returns the error's category.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::InvalidToken => ErrorKind::Unauthenticated,
+            Self::InvalidToken | Self::NotUsableHere => ErrorKind::Unauthenticated,
             Self::NotFound | Self::RoleNotFound => ErrorKind::NotFound,
             Self::NotGranted(_) | Self::PermissionDenied(_) => ErrorKind::PermissionDenied,
             Self::InvalidArgument { .. } | Self::WrongCredentials | Self::EntityDisabled => {
@@ -197,7 +203,7 @@ impl TokenError {
     /// Returns a stable, machine-readable error code.
     pub fn reason(&self) -> &'static str {
         match self {
-            Self::InvalidToken => "INVALID_TOKEN",
+            Self::InvalidToken | Self::NotUsableHere => "INVALID_TOKEN",
             Self::WrongCredentials => "WRONG_CREDENTIALS",
             Self::EntityDisabled => "ENTITY_DISABLED",
             Self::CleanupPending => "TOKEN_CLEANUP_PENDING",

@@ -26,6 +26,7 @@ mod hash_scan;
 mod list;
 mod login;
 mod lookup;
+mod mistaken_target;
 mod namesakes;
 mod orphans;
 mod path_cleanup;
@@ -68,7 +69,8 @@ pub use denial::Denial;
 pub use entity_cleanup::{EntityCursor, clean_up_entities, delete_old_entity_tombstones};
 pub use entity_revocation::{EntityPreview, EntityRevocation};
 pub use entry::{
-    CallerToken, TokenEntry, TokenType, identify, namespace_of, other_namespace_of, top_ancestor,
+    CallerToken, TokenEntry, TokenType, identify, identify_for_revocation, namespace_of,
+    other_namespace_of, top_ancestor,
 };
 pub(crate) use entry::{TokenHandle, find, find_by_hash};
 pub use error::{ErrorKind, MissingPrivilege, TokenError, TokenPrecondition};

@@ -8,6 +8,7 @@ use super::{
     cleanup_queue::queue_cubbyhole_cleanup,
     denial::GENERATE_ROOT_HINT,
     entry::find_by_hash,
+    mistaken_target,
     target::{check_descendant, is_out_of_reach, resolve, stored_row},
     token_lease::key_of_token_lease,
 };
@@ -73,6 +74,8 @@ pub fn revoke(
     };
 
     if !found {
+        mistaken_target::check(permit)?;
+
         let warning = match target {
             TokenTarget::Accessor(_) => "no token has this accessor",
             TokenTarget::Id(_) | TokenTarget::Caller => tenure_proto::TOKEN_NOT_MATCHED,

@@ -14,6 +14,7 @@ pub(crate) mod races;
 mod scans;
 mod scenarios;
 mod spellings;
+mod true_revocations;
 
 use crate::{
     barrier::{Barrier, Keyring, NameChain, TokenHash},

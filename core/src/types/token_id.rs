@@ -110,10 +110,17 @@ impl TokenId {
         matches!(start, Some("hvs" | "hvb" | "hvr" | "s" | "b" | "r"))
     }
 
+    /// Returns whether Tenure or Vault can have a token with this ID.
+    pub(crate) fn is_well_formed(&self) -> bool {
+        let text = self.expose();
+        let is_issued = Self::looks_like_token(text) && text.chars().all(is_issued_character);
+        is_issued || Self::custom(text).is_ok()
+    }
+
     /// Replaces each word in `text` that looks like a token with the result of `replacement`. Users
     /// sometimes put a token where a path or name belongs.
     pub fn redact<'t>(text: &'t str, replacement: impl Fn(&str) -> String) -> Cow<'t, str> {
-        let is_separator = |next: char| !next.is_ascii_alphanumeric() && !"._-=".contains(next);
+        let is_separator = |next: char| !is_issued_character(next);
         let words = || text.split(is_separator);
         if !words().any(Self::looks_like_token) {
             return Cow::Borrowed(text);
@@ -142,6 +149,10 @@ impl TokenId {
     pub fn expose(&self) -> &str {
         self.0.expose()
     }
+}
+
+fn is_issued_character(character: char) -> bool {
+    character.is_ascii_alphanumeric() || "._-=".contains(character)
 }
 
 impl fmt::Debug for TokenId {

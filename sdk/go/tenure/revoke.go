@@ -30,7 +30,9 @@ func (c *call) isConfirmedBy(err error) bool {
 
 	switch c.method {
 	case revokeSelfMethod:
-		return e.Reason == "INVALID_TOKEN"
+		// Outside its namespace or CIDR blocks, a token is rejected but stays valid.
+		_, mayBeValid := e.Metadata["may_be_valid"]
+		return e.Reason == "INVALID_TOKEN" && !mayBeValid
 	case revokeLeaseMethod:
 		// If the server searched only the caller's leases, another token may still hold this one.
 		_, amongOwn := e.Metadata["among_own"]

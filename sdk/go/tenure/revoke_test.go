@@ -22,6 +22,9 @@ var (
 	notFoundAmongOwn = must(status.New(codes.NotFound, "scripted").WithDetails(&errdetails.ErrorInfo{
 		Domain: "tenure", Reason: "LEASE_NOT_FOUND", Metadata: map[string]string{"among_own": "true"},
 	})).Err()
+	mayBeValid = must(status.New(codes.Unauthenticated, "scripted").WithDetails(&errdetails.ErrorInfo{
+		Domain: "tenure", Reason: "INVALID_TOKEN", Metadata: map[string]string{"may_be_valid": "true"},
+	})).Err()
 )
 
 func retryMarksOf(calls []received) (marks [][]string) {
@@ -60,6 +63,7 @@ func TestOnlyAProofOfRevocationCountsAsSuccess(t *testing.T) {
 		wantReason    string
 	}{
 		{revokeSelf, lost, invalidToken, ""},
+		{revokeSelf, lost, mayBeValid, "INVALID_TOKEN"},
 		{revokeSelf, lost, denied, "PERMISSION_DENIED"},
 		{revokeSelf, sealed, invalidToken, "INVALID_TOKEN"},
 		{revokeLease, lost, leaseNotFound, ""},

@@ -42,16 +42,16 @@ type LeaseServiceClient interface {
 	// The call can be resent after an unknown outcome. LEASE_NOT_FOUND then means that the lease is
 	// revoked, unless the error has the metadata `among_own`: another token may still hold the lease.
 	RevokeLease(ctx context.Context, in *RevokeLeaseRequest, opts ...grpc.CallOption) (*RevokeLeaseResponse, error)
-	// Revokes the caller's leases under a prefix in one commit, or with `sudo`, the leases of all
-	// tokens. Leases granted later are not affected. Succeeds even if there are no leases. With
-	// `sudo`, it then warns, unless the prefix overlaps an auth method's path, whose batch tokens have
-	// no leases.
+	// Revokes the leases under a prefix in one commit. That requires `sudo`, unless the request has
+	// `own_leases_only`. Leases granted later are not affected. Succeeds even if there are no leases.
+	// With `sudo`, it then warns, unless the prefix overlaps an auth method's path, whose batch tokens
+	// have no leases. Fails with INVALID_ARGUMENT for an auth method's path without "auth/".
 	//
-	// A prefix that starts with "auth" requires `sudo`. It revokes all tokens issued under that path
+	// A prefix that starts with "auth" revokes all tokens issued under that path
 	// so far, including batch tokens, and their descendants.
 	//
-	// Fails with FAILED_PRECONDITION if a caller without `sudo` has more than 256 leases under the
-	// prefix; use a longer prefix. Requires `update` on `sys/leases/revoke-prefix/<prefix>`, or with
+	// Fails with FAILED_PRECONDITION if `own_leases_only` covers more than 256 leases;
+	// use a longer prefix. Requires `update` on `sys/leases/revoke-prefix/<prefix>`, or with
 	// `force`, `update` and `sudo` on `sys/leases/revoke-force/<prefix>`.
 	RevokePrefix(ctx context.Context, in *RevokePrefixRequest, opts ...grpc.CallOption) (*RevokePrefixResponse, error)
 	// Lists the caller's valid leases under a prefix, or with `sudo`, the leases of all tokens.
@@ -285,16 +285,16 @@ type LeaseServiceServer interface {
 	// The call can be resent after an unknown outcome. LEASE_NOT_FOUND then means that the lease is
 	// revoked, unless the error has the metadata `among_own`: another token may still hold the lease.
 	RevokeLease(context.Context, *RevokeLeaseRequest) (*RevokeLeaseResponse, error)
-	// Revokes the caller's leases under a prefix in one commit, or with `sudo`, the leases of all
-	// tokens. Leases granted later are not affected. Succeeds even if there are no leases. With
-	// `sudo`, it then warns, unless the prefix overlaps an auth method's path, whose batch tokens have
-	// no leases.
+	// Revokes the leases under a prefix in one commit. That requires `sudo`, unless the request has
+	// `own_leases_only`. Leases granted later are not affected. Succeeds even if there are no leases.
+	// With `sudo`, it then warns, unless the prefix overlaps an auth method's path, whose batch tokens
+	// have no leases. Fails with INVALID_ARGUMENT for an auth method's path without "auth/".
 	//
-	// A prefix that starts with "auth" requires `sudo`. It revokes all tokens issued under that path
+	// A prefix that starts with "auth" revokes all tokens issued under that path
 	// so far, including batch tokens, and their descendants.
 	//
-	// Fails with FAILED_PRECONDITION if a caller without `sudo` has more than 256 leases under the
-	// prefix; use a longer prefix. Requires `update` on `sys/leases/revoke-prefix/<prefix>`, or with
+	// Fails with FAILED_PRECONDITION if `own_leases_only` covers more than 256 leases;
+	// use a longer prefix. Requires `update` on `sys/leases/revoke-prefix/<prefix>`, or with
 	// `force`, `update` and `sudo` on `sys/leases/revoke-force/<prefix>`.
 	RevokePrefix(context.Context, *RevokePrefixRequest) (*RevokePrefixResponse, error)
 	// Lists the caller's valid leases under a prefix, or with `sudo`, the leases of all tokens.

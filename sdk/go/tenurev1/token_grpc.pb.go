@@ -48,11 +48,13 @@ type TokenServiceClient interface {
 	RenewAccessor(ctx context.Context, in *RenewAccessorRequest, opts ...grpc.CallOption) (*RenewAccessorResponse, error)
 	// Revokes a token and all its descendants, except orphans, in one commit. Once the call returns,
 	// no node accepts any of them. Succeeds with a warning if the token does not exist. Fails with
-	// FAILED_PRECONDITION for a batch token. Requires `update` on `auth/token/revoke`.
+	// FAILED_PRECONDITION for a batch token, and with INVALID_ARGUMENT for a valid token's accessor or
+	// other text that is not a token ID. Requires `update` on `auth/token/revoke`.
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
-	// Revokes the caller's token and all its descendants. The call can be resent with the same token
-	// after an unknown outcome, and INVALID_TOKEN then means that it has succeeded. Requires `update`
-	// on `auth/token/revoke-self`.
+	// Revokes the caller's token and all its descendants, even while its entity is disabled. The call
+	// can be resent with the same token after an unknown outcome. INVALID_TOKEN then means that it has
+	// succeeded, unless the error has the metadata `may_be_valid`. Requires `update` on
+	// `auth/token/revoke-self`.
 	RevokeSelf(ctx context.Context, in *RevokeSelfRequest, opts ...grpc.CallOption) (*RevokeSelfResponse, error)
 	// Revokes a token and orphans its children, which stay valid. Fails with NOT_FOUND if the token
 	// is unknown, expired or revoked, and FAILED_PRECONDITION for a batch token. Requires `update`
@@ -336,11 +338,13 @@ type TokenServiceServer interface {
 	RenewAccessor(context.Context, *RenewAccessorRequest) (*RenewAccessorResponse, error)
 	// Revokes a token and all its descendants, except orphans, in one commit. Once the call returns,
 	// no node accepts any of them. Succeeds with a warning if the token does not exist. Fails with
-	// FAILED_PRECONDITION for a batch token. Requires `update` on `auth/token/revoke`.
+	// FAILED_PRECONDITION for a batch token, and with INVALID_ARGUMENT for a valid token's accessor or
+	// other text that is not a token ID. Requires `update` on `auth/token/revoke`.
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
-	// Revokes the caller's token and all its descendants. The call can be resent with the same token
-	// after an unknown outcome, and INVALID_TOKEN then means that it has succeeded. Requires `update`
-	// on `auth/token/revoke-self`.
+	// Revokes the caller's token and all its descendants, even while its entity is disabled. The call
+	// can be resent with the same token after an unknown outcome. INVALID_TOKEN then means that it has
+	// succeeded, unless the error has the metadata `may_be_valid`. Requires `update` on
+	// `auth/token/revoke-self`.
 	RevokeSelf(context.Context, *RevokeSelfRequest) (*RevokeSelfResponse, error)
 	// Revokes a token and orphans its children, which stay valid. Fails with NOT_FOUND if the token
 	// is unknown, expired or revoked, and FAILED_PRECONDITION for a batch token. Requires `update`

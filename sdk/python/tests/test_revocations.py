@@ -46,6 +46,7 @@ class RevocationTest(ScriptedTest):
             ("RevokeLease", NOT_AMONG_OWN),
             ("RevokeLease", INVALID),
             ("RevokeSelf", DENIED),
+            ("RevokeSelf", (*INVALID, "may_be_valid")),
             ("RevokeToken", INVALID),
         ):
             self.assertEqual(self.outcome(method, LOST, failure), (failure[1], True))

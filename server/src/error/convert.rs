@@ -29,7 +29,13 @@ use super::{Error, MOUNT};
 
 impl From<TokenError> for Error {
     fn from(error: TokenError) -> Self {
-        from_core_error(error.kind(), error.reason(), &error)
+        match error {
+            TokenError::NotUsableHere => Self {
+                message: error.to_string(),
+                ..Self::unverified_token()
+            },
+            _ => from_core_error(error.kind(), error.reason(), &error),
+        }
     }
 }
 

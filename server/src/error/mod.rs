@@ -130,6 +130,14 @@ impl Error {
         Self::new(Code::Unauthenticated, reason::INVALID_TOKEN, message)
     }
 
+    /// Like [`Self::invalid_token`], if the caller's token may still be valid.
+    pub fn unverified_token() -> Self {
+        Self {
+            metadata: Some((tenure_proto::TOKEN_MAY_BE_VALID, true.to_string())),
+            ..Self::invalid_token()
+        }
+    }
+
     /// The single error for unknown and forbidden namespaces.
     pub fn namespace_denied() -> Self {
         let message =

@@ -230,10 +230,13 @@ impl Call for v1::RevokePrefixRequest {
 
     fn action(&self) -> Result<RevokePrefix, Error> {
         let prefix = parse_path("prefix", &self.prefix)?;
-        if self.force {
-            Ok(RevokePrefix::Forced(prefix))
-        } else {
-            Ok(RevokePrefix::Normal(prefix))
+        match (self.force, self.own_leases_only) {
+            (false, false) => Ok(RevokePrefix::Normal(prefix)),
+            (false, true) => Ok(RevokePrefix::Own(prefix)),
+            (true, false) => Ok(RevokePrefix::Forced(prefix)),
+            (true, true) => Err(Error::invalid_argument(
+                "own_leases_only: cannot be combined with force",
+            )),
         }
     }
 
@@ -244,8 +247,8 @@ impl Call for v1::RevokePrefixRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = lease::revoke_prefix(permit, &mut SystemRandom)?;
         let follow_up = if self.force || !self.no_wait {
-            // Without `sudo`, only the caller's own leases were revoked.
-            let owner = (!permit.has_sudo()).then(|| *permit.caller().entry().hash());
+            let caller = permit.caller().entry();
+            let owner = self.own_leases_only.then(|| *caller.hash());
             let path = permit.action().prefix().segments();
             awaited_revocation(
                 scope,
@@ -257,8 +260,7 @@ impl Call for v1::RevokePrefixRequest {
             None
         };
 
-        let mut warnings = own_leases_warning(!permit.has_sudo(), "revoked");
-        warnings.extend(lease::prefix_warning(permit)?);
+        let mut warnings = Vec::from_iter(lease::prefix_warning(permit)?);
         warnings.extend(lease::moved_mount_warnings(permit)?);
         if scope.is_retry == Some(false) && lease::matches_nothing(permit)? {
             warnings.push(tenure_proto::PREFIX_NOT_MATCHED.to_owned());
@@ -266,19 +268,11 @@ impl Call for v1::RevokePrefixRequest {
         warnings.extend(super::descendants::omitted(permit)?);
 
         let response = v1::RevokePrefixResponse {
-            own_leases_only: !permit.has_sudo(),
+            own_leases_only: self.own_leases_only,
             warnings,
         };
         Ok(Planned::new(plan.txn, response).with_follow_up(follow_up))
     }
-}
-
-/// Returns the warning for a request that covered only the caller's leases. It does not depend on
-/// whether other tokens have leases, which the caller may not learn.
-pub(super) fn own_leases_warning(own_leases_only: bool, verb: &str) -> Vec<String> {
-    Vec::from_iter(own_leases_only.then(|| {
-        format!("only the caller's own leases were {verb}; including other tokens' leases requires sudo on this path")
-    }))
 }
 
 /// Returns the follow-up that makes a call wait until the external credentials under `prefix`, if

@@ -14,7 +14,7 @@ use tenure_proto::v1;
 use super::{
     convert::{capped_page_size, duration, page_rows, page_start, page_token, timestamp},
     descendants::{self, Omissions},
-    lease::{accessor, own_leases_warning, prefix},
+    lease::{accessor, prefix},
 };
 use crate::{
     error::Error,
@@ -364,6 +364,14 @@ fn summary(info: LeaseInfo, namespace: &Namespace) -> v1::LeaseSummary {
         problem: String::new(),
         namespace_path: namespace.path().to_owned(),
     }
+}
+
+/// Returns the warning for a request that covered only the caller's leases. It does not depend on
+/// whether other tokens have leases, which the caller may not learn.
+fn own_leases_warning(own_leases_only: bool, verb: &str) -> Vec<String> {
+    Vec::from_iter(own_leases_only.then(|| {
+        format!("only the caller's own leases were {verb}; including other tokens' leases requires sudo on this path")
+    }))
 }
 
 #[cfg(test)]

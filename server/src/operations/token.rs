@@ -253,14 +253,16 @@ macro_rules! revoke {
                 target(self).map($action)
             }
 
+            fn revokes_caller(&self) -> bool {
+                matches!(Call::action(self), Ok($action(TokenTarget::Caller)))
+            }
+
             fn select_namespace(
                 &self,
                 context: Context<'_>,
                 token: Option<&TokenId>,
             ) -> Result<Option<Namespace>, Error> {
-                let target: fn(&Self) -> Result<TokenTarget, Error> = $target;
-                let is_self = matches!(target(self), Ok(TokenTarget::Caller));
-                token_namespace(context, token.filter(|_| is_self))
+                token_namespace(context, token.filter(|_| Call::revokes_caller(self)))
             }
 
             fn plan(

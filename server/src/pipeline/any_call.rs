@@ -93,6 +93,10 @@ pub trait AnyCall: Send + Sync {
     ) -> Result<Option<Namespace>, Error> {
         Ok(None)
     }
+    /// See [`Call::revokes_caller`].
+    fn revokes_caller(&self) -> bool {
+        false
+    }
     /// See [`Call::runs_in_closing_namespace`].
     fn runs_in_closing_namespace(&self, _context: token::Context<'_>) -> bool {
         false
@@ -226,6 +230,10 @@ impl<C: Call> AnyCall for C {
         token: Option<&TokenId>,
     ) -> Result<Option<Namespace>, Error> {
         Call::select_namespace(self, context, token)
+    }
+
+    fn revokes_caller(&self) -> bool {
+        Call::revokes_caller(self)
     }
 
     fn runs_in_closing_namespace(&self, context: token::Context<'_>) -> bool {

@@ -68,6 +68,11 @@ pub trait Call: Rpc {
         service_prefix(Self::METHOD)
     }
 
+    /// Returns whether the call revokes the caller's token. See [`token::identify_for_revocation`].
+    fn revokes_caller(&self) -> bool {
+        false
+    }
+
     /// Checks that the caller is allowed to make the call. Calls on mount paths override this to
     /// route the path first.
     ///

@@ -197,9 +197,9 @@ impl Pipeline {
             });
         }
 
-        let caller = match token::identify(token_context, context.token()?) {
+        let caller = match identify_caller(call, context, token_context) {
             Ok(caller) => caller,
-            Err(error) => return Ok(Decision::Respond(Err(error.into()))),
+            Err(error) => return Ok(Decision::Respond(Err(error))),
         };
         if self.audit.is_enabled() {
             context.audit.set_caller(&caller);
@@ -435,6 +435,21 @@ impl Pipeline {
 
         Ok(planned)
     }
+}
+
+/// Authenticates the token of a call.
+pub(super) fn identify_caller(
+    call: &dyn AnyCall,
+    context: &Context,
+    token_context: token::Context<'_>,
+) -> Result<token::CallerToken, Error> {
+    if !call.revokes_caller() {
+        return Ok(token::identify(token_context, context.token()?)?);
+    }
+
+    // A proxy may have dropped the token.
+    let token = context.token().map_err(|_| Error::unverified_token())?;
+    Ok(token::identify_for_revocation(token_context, token)?)
 }
 
 /// Returns whether the call spends no token use. A wrapped lookup spends one, because it creates a

@@ -18,7 +18,7 @@ use tonic::{Code, Status};
 
 use super::{
     AnyCall, CallKind, CallParameters, CallResponse, Context, Pipeline, Scope,
-    UnauthenticatedScope, namespace::Selection,
+    UnauthenticatedScope, decide::identify_caller, namespace::Selection,
 };
 use crate::{error::Error, reason};
 
@@ -33,8 +33,8 @@ impl Pipeline {
     ///
     /// # Errors
     /// The call needs a higher cluster version, or is an engine-specific gRPC call on the wrong
-    /// type of mount, which an older release does not check, or is denied in a namespace. Every other
-    /// outcome is left to the active node.
+    /// type of mount, which an older release does not check, or is denied in a namespace, or is a
+    /// revocation that must fail. Every other outcome is left to the active node.
     pub(super) async fn check_for_older_leader(
         &self,
         call: &dyn AnyCall,
@@ -43,7 +43,7 @@ impl Pipeline {
         if !self.state.node.leader_runs_older_release() {
             return Ok(());
         }
-        if names_a_recovery(call) {
+        if names_a_recovery(call) || self.would_revoke_others(call, context).await {
             return Err(unsupported_by_leader());
         }
 
@@ -52,8 +52,23 @@ impl Pipeline {
             Err(error) if error.reason == reason::WRONG_MOUNT_TYPE => Err(error),
             // The leader may be too old for namespaces, and would then reject the message's format.
             Err(error) if !context.requested_namespace.is_root() && is_denial(&error) => Err(error),
+            Err(error) if is_false_revocation(call, &error) => Err(error),
             _ => Ok(()),
         }
+    }
+
+    /// An older release ignores `own_leases_only`, and revokes every lease if the caller has `sudo`.
+    async fn would_revoke_others(&self, call: &dyn AnyCall, context: &Context) -> bool {
+        if call.kind().method != v1::RevokePrefixRequest::METHOD {
+            return false;
+        }
+        let mut request =
+            v1::RevokePrefixRequest::decode(call.encode().as_slice()).unwrap_or_default();
+
+        std::mem::take(&mut request.own_leases_only)
+            && !Box::pin(self.plan_and_discard(&request, context))
+                .await
+                .is_err_and(|error| is_denial(&error))
     }
 
     async fn plan_and_discard(&self, call: &dyn AnyCall, context: &Context) -> Result<(), Error> {
@@ -94,7 +109,7 @@ impl Pipeline {
             return planned.result.map(drop);
         }
 
-        let caller = token::identify(token_context, context.token()?)?;
+        let caller = identify_caller(call, context, token_context)?;
         let scope = Scope {
             requested: &selection.requested,
             context: token_context,
@@ -131,6 +146,20 @@ pub(super) fn check_result(
 
 fn is_denial(error: &Error) -> bool {
     matches!(error.code, Code::Unauthenticated | Code::PermissionDenied)
+}
+
+/// Returns whether an older release would report this failed revocation as done.
+fn is_false_revocation(call: &dyn AnyCall, error: &Error) -> bool {
+    let revocations = [
+        v1::RevokePrefixRequest::METHOD,
+        v1::RevokeTokenRequest::METHOD,
+        v1::RevokeOrphanRequest::METHOD,
+    ];
+    let may_be_valid = matches!(error.metadata, Some((tenure_proto::TOKEN_MAY_BE_VALID, _)));
+
+    may_be_valid
+        || revocations.contains(&call.kind().method)
+            && matches!(error.code, Code::InvalidArgument | Code::PermissionDenied)
 }
 
 fn check_method_is_known(status: &Status) -> Result<(), Error> {

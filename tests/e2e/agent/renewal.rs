@@ -131,10 +131,11 @@ fn services_sharing_an_agent_do_not_affect_each_other() {
             .await?
             .must_be(200)?;
 
-        // Without `sudo`, revoking a prefix affects only the caller's own leases.
+        // Another service revokes its own leases under the same prefix.
         let ttl = Duration::from_secs(8);
         request_leases(&fixture, 3, ttl).await?;
-        http.request("POST", "sys/leases/revoke-prefix/app", "").await?.must_be(200)?;
+        let own = r#"{"own_leases_only": true}"#;
+        http.request("POST", "sys/leases/revoke-prefix/app", own).await?.must_be(204)?;
         check_leases_outlive_ttl(&fixture, 3, ttl).await?;
 
         let root = fixture.cluster.client()?;

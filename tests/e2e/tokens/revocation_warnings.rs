@@ -1,6 +1,7 @@
-//! A revocation that matches nothing warns, and keeps its HTTP status.
+//! A revocation that matches nothing warns, or fails if it was meant for something that is valid.
 
 use serde_json::{Value, json};
+use tenure_client::{Error, INVALID_TOKEN, Secret};
 use tenure_proto::{DESCENDANTS_OMITTED, PREFIX_NOT_MATCHED, TOKEN_NOT_MATCHED};
 use tenure_tests::server_cluster::ServerCluster;
 
@@ -78,7 +79,7 @@ fn a_prefix_without_leases_is_reported_unless_it_may_cover_batch_tokens() {
         for (prefix, is_reported) in [
             ("jobs", false),
             ("job", true),
-            ("team/userpass", true),
+            ("team", true),
             ("auth/userpass", true),
             ("auth/team", false),
             ("auth/team/userpass/login/ann", false),
@@ -92,8 +93,78 @@ fn a_prefix_without_leases_is_reported_unless_it_may_cover_batch_tokens() {
 
         // Without sudo, the caller must not learn whether other tokens have leases.
         let (token, _) = create_token(&cluster.client()?, token_request("job")).await?;
-        let own = cluster.client()?.with_token(token)?.revoke_prefix_with_response("job").await?;
-        ensure!(own.own_leases_only && own.warnings.len() == 1, "{own:?}");
+        let own = cluster.client()?.with_token(token)?.revoke_own_leases("job").await?;
+        ensure!(own.own_leases_only && own.warnings.is_empty(), "{own:?}");
+        Ok(())
+    });
+}
+
+#[test]
+fn an_auth_methods_name_is_rejected_unless_a_secrets_engine_has_it_too() {
+    run(async |scenario| {
+        let cluster = single_node(scenario).await?;
+        let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
+        http.write("sys/auth/team/people", json!({"type": "userpass"})).await?;
+        http.write("sys/auth/aws", json!({"type": "aws"})).await?;
+        http.write("sys/mounts/aws", json!({"type": "aws"})).await?;
+
+        for (prefix, status) in [
+            ("team/people/", 400),
+            ("team/people/login/ann", 400),
+            ("team", 400),
+            ("aws/login", 400),
+            ("token/create", 400),
+            ("team/people/jobs", 204),
+            ("aws", 204),
+        ] {
+            let path = format!("sys/leases/revoke-prefix/{prefix}");
+            let response = http.request("POST", &path, "").await?.must_be(status)?;
+            ensure!(status == 204 || response.body.contains("revoke `auth/"), "{}", response.body);
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_quoted_lease_id_or_a_token_is_not_taken_for_a_revoked_lease() {
+    run(async |scenario| {
+        let cluster = single_node(scenario).await?;
+        let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
+        let id = http.write("sys/leases/grant/jobs", json!({})).await?.text("/lease_id")?;
+        let (token, _) = create_token(&cluster.client()?, token_request("job")).await?;
+
+        for (text, status) in [(&*format!("\"{id}\""), 400), (token.expose(), 400), ("none", 204)] {
+            let body = json!({"lease_id": text}).to_string();
+            http.request("POST", "sys/leases/revoke", &body).await?.must_be(status)?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_rejected_self_revocation_says_whether_the_token_may_be_valid() {
+    run(async |scenario| {
+        let mut cluster = stable_cluster(scenario).await?;
+        let [standby, _] = other_nodes_of(cluster.wait_active().await?);
+        let mut http = Http::connect(&cluster, standby, cluster.root().expose()).await?;
+        for name in ["own", "other"] {
+            http.write(&format!("sys/namespaces/{name}"), json!({})).await?;
+        }
+        let created = http.write("own/auth/token/create", json!({"policies": ["default"]})).await?;
+        let token = Secret::new(created.text("/auth/client_token")?);
+        let client = cluster.node(standby)?.client_with_token(&token);
+
+        for (caller, namespace) in [(&token, "other"), (&token, "none"), (&Secret::new(""), "")] {
+            let client = client.with_token(caller.clone())?.with_namespace(namespace)?;
+            let error = client.revoke_self().await.err();
+            let is_marked =
+                |error: &Error| error.reason() == Some(INVALID_TOKEN) && !error.is_unknown_token();
+            ensure!(error.as_ref().is_some_and(is_marked), "{namespace}: {error:?}");
+        }
+
+        client.revoke_self().await?;
+        let error = client.revoke_self().await.err();
+        ensure!(error.as_ref().is_some_and(Error::is_unknown_token), "{error:?}");
         Ok(())
     });
 }

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::scenario::require_elections_group;
 
-/// The timing of a stable leader. Fewer heartbeats save CPU time, and still renew its read lease.
+/// The timing of a stable leader. Fewer heartbeats save CPU time.
 const STABLE_TIMING: &str =
     "  performance {\n    heartbeat_ms = 200\n    election_max_ms = 8000\n  }\n";
 

@@ -89,8 +89,6 @@ fn requires_sudo(request: &HttpRequest) -> bool {
     let path = &*authorized_path(&request.path);
     request.requires_sudo
         || is_sudo_path(path)
-        // Allowed without `sudo`, but it would then revoke only the caller's own leases.
-        || path.starts_with("sys/leases/revoke-prefix/")
         || (request.operation, path) == (Operation::Write, "sys/rotate/config")
 }
 

@@ -28,6 +28,10 @@ pub(crate) fn translate(command: LeaseCommand) -> Result<HttpRequest, Failure> {
             json!({ "lease_id": trim_slashes(&args.id), "increment": nonzero_seconds(args.increment) }),
         ),
         LeaseCommand::Revoke(args) if args.recursive => return Err(unsupported("-recursive")),
+        LeaseCommand::Revoke(args) if args.own => HttpRequest::write(
+            format!("sys/leases/revoke-prefix/{}", trim_slashes(&args.id)),
+            json!({ "own_leases_only": true }),
+        ),
         LeaseCommand::Revoke(args) if args.prefix => {
             let endpoint = if args.force {
                 "revoke-force"
@@ -36,6 +40,7 @@ pub(crate) fn translate(command: LeaseCommand) -> Result<HttpRequest, Failure> {
             };
             let prefix = trim_slashes(&args.id);
             HttpRequest::new(Operation::Write, format!("sys/leases/{endpoint}/{prefix}"))
+                .with_sudo(true)
         }
         LeaseCommand::Revoke(args) => HttpRequest::write(
             "sys/leases/revoke",

@@ -19,10 +19,13 @@ pub(crate) struct RevokeArgs {
     #[arg(value_name = "ID|PREFIX")]
     pub(super) id: String,
 
-    /// Atomically revoke all your leases under the prefix. With sudo on the path, revoke the leases
-    /// of all tokens
+    /// Atomically revoke all leases under the prefix. Requires sudo on the path, or -own
     #[arg(long)]
     pub(super) prefix: bool,
+
+    /// With -prefix, revoke only the leases of your own token
+    #[arg(long, requires = "prefix", conflicts_with_all = ["force", "recursive"])]
+    pub(super) own: bool,
 
     /// With -prefix, remove leases even if the external system fails to revoke them. Requires sudo
     #[arg(short, long, requires = "prefix")]
@@ -80,6 +83,16 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
         return super::revoke_recursive::run(&client, target, context.console).await;
     }
 
+    if args.own {
+        let response = progress::wait("Revoking leases", client.revoke_own_leases(target)).await;
+        let response = response.map_err(|error| Failure::call("revoking leases", &error))?;
+
+        print_warnings(&response.warnings, context.console);
+        let message = "Success! Revoked your own leases under the prefix (if any existed)";
+        context.console.line(message)?;
+        return Ok(code::OK);
+    }
+
     revoke_prefix(&client, target, args.force, context).await
 }
 
@@ -113,12 +126,7 @@ pub(crate) async fn revoke_prefix(
         );
     }
 
-    let message = if response.own_leases_only {
-        "Revoked only your own leases under the prefix (if any existed). Leases of other tokens \
-         were not revoked."
-    } else {
-        "Success! Revoked the leases under the prefix (if any existed)"
-    };
+    let message = "Success! Revoked the leases under the prefix (if any existed)";
     context.console.line(message)?;
     Ok(code::OK)
 }

@@ -43,12 +43,8 @@ pub(super) async fn run(
                     response.warnings.retain(|text| text != PREFIX_NOT_MATCHED);
                     has_matched |= response.warnings.len() == count;
 
-                    covered += usize::from(!response.own_leases_only);
-                    coverage.add_lease_warnings(
-                        client,
-                        response.warnings,
-                        response.own_leases_only,
-                    );
+                    covered += 1;
+                    coverage.add_warnings(client, response.warnings);
                 }
                 Err(error) if coverage.has_no_leases(client, &error) => covered += 1,
                 Err(error) => coverage.add_failure(client, &error),

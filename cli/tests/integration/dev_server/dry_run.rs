@@ -84,6 +84,7 @@ lease revoke $(cat lease)
 write -f sys/revoke-force/db
 lease revoke -prefix db
 lease revoke -prefix -force db
+lease revoke -prefix -own db
 operator key-status
 operator raft list-peers
 operator step-down

@@ -28,9 +28,7 @@ fn plan_revoke_prefix(
     prefix: &str,
 ) -> (ViewReadSet, Txn) {
     plan(cluster, |context, random| -> Result<_, LeaseError> {
-        let caller = identify(context, caller)?;
-        let action = RevokePrefix::Normal(path(prefix));
-        revoke_prefix(&authorize(context, &caller, action)?, random)
+        revoke_prefix(&widest_prefix_permit(context, caller, prefix)?, random)
     })
 }
 

@@ -215,6 +215,35 @@ fn prefix_revocation_matches_whole_segments_and_spares_later_grants() {
 }
 
 #[test]
+fn a_prefix_revocation_covers_what_it_asks_for_or_fails() {
+    let (mut cluster, root, ann, _) = cluster_with_two_tokens();
+    let of_ann = cluster.grant_default(&ann, "jobs");
+    let of_root = cluster.grant_default(&root, "jobs");
+    let mut revoke = |caller, action| {
+        reason(cluster.commit(|context, random| {
+            let caller = identify(context, caller)?;
+            revoke_prefix(&authorize(context, &caller, action)?, random)
+        }))
+    };
+
+    assert_eq!(
+        revoke(&ann, RevokePrefix::Normal(path("jobs"))),
+        "SUDO_REQUIRED"
+    );
+    assert_eq!(
+        revoke(&root, RevokePrefix::Own(path("auth/token"))),
+        "INVALID_ARGUMENT"
+    );
+    assert_eq!(revoke(&root, RevokePrefix::Own(path("jobs"))), "OK");
+
+    assert_eq!(reason(cluster.lookup_lease(&root, &of_ann)), "OK");
+    assert_eq!(
+        reason(cluster.lookup_lease(&root, &of_root)),
+        "LEASE_NOT_FOUND"
+    );
+}
+
+#[test]
 fn token_revokes_its_own_leases_by_prefix_up_to_a_limit() {
     let (mut cluster, root, ann, bob) = cluster_with_two_tokens();
     for _ in 0..300 {

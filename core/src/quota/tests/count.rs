@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use crate::{
-    lease::{self, GrantLease, GrantRequest, RenewLease, RevokeLease, RevokePrefix},
+    lease::{self, GrantLease, GrantRequest, RenewLease, RevokeLease, tests::widest_prefix_permit},
     quota::{
         DeleteLeaseCount, LeaseCount, ReadLeaseCount, WriteLeaseCount, count_existing,
         delete_lease_count, read_lease_count, write_lease_count,
@@ -278,9 +278,8 @@ impl Simulation {
                 let actor = actor.map_or(0, |actor| actor % self.tokens.len());
                 let actor = self.tokens[actor].clone();
                 let _ = self.cluster.commit(|context, random| {
-                    let caller = identify(context, &actor)?;
-                    let action = RevokePrefix::Normal(path(LEASE_PATHS[prefix]));
-                    lease::revoke_prefix(&authorize(context, &caller, action)?, random)
+                    let permit = widest_prefix_permit(context, &actor, LEASE_PATHS[prefix])?;
+                    lease::revoke_prefix(&permit, random)
                 });
             }
             Step::Wait(count) => self.cluster.wait(&format!("{count}m")),

@@ -108,7 +108,8 @@ class Call:
         if not self.maybe_applied:
             return False
         if self.path == _REVOKE_SELF:
-            return error.reason == "INVALID_TOKEN"
+            # Outside its namespace or CIDR blocks, a token is rejected but stays valid.
+            return error.reason == "INVALID_TOKEN" and "may_be_valid" not in error.metadata
 
         # With `among_own`, another token may still hold the lease.
         is_gone = error.reason == "LEASE_NOT_FOUND" and "among_own" not in error.metadata

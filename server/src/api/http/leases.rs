@@ -10,7 +10,7 @@ use tenure_backends::{
     },
     unsupported::Unsupported,
 };
-use tenure_core::types::{LeaseId, limits::PAGE_ROWS_MAX, text::decode_base64};
+use tenure_core::types::{LeaseId, TokenId, limits::PAGE_ROWS_MAX, text::decode_base64};
 use tenure_proto::v1;
 use tonic::Code;
 
@@ -57,6 +57,11 @@ const RENEWABLE: Field = Field::new("renewable", Bool, "Whether the lease can be
 const SYNC: Field = Field::new("sync", Bool, "Wait until the revocation is complete.")
     .default("true")
     .ignored_if_empty();
+const OWN_LEASES_ONLY: Field = Field::new(
+    "own_leases_only",
+    Bool,
+    "Revoke only the caller's own leases, which needs no `sudo`.",
+);
 /// Clients repeat the prefix in the body.
 const REPEATED_PREFIX: Field =
     Field::new("prefix", Text, "Ignored: the prefix in the path applies.");
@@ -205,12 +210,7 @@ impl HttpCall for v1::RevokeLeaseRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         input.is_async = input.fields.optional_flag(&SYNC)? == Some(false);
         let lease_id = input.capture_or_field(&LEASE_ID)?;
-        // A malformed ID matches no lease, so treat it as already revoked. If only its namespace
-        // suffix is damaged, the lease may exist, and the call rejects the ID.
-        let has_suffix = lease_id
-            .rsplit_once('.')
-            .is_some_and(|(id, _)| LeaseId::parse(id).is_ok());
-        if !lease_id.is_empty() && !has_suffix && LeaseId::parse(&lease_id).is_err() {
+        if names_nothing(&lease_id) {
             return Err(Error::new(
                 Code::NotFound,
                 "LEASE_NOT_FOUND",
@@ -228,6 +228,20 @@ impl HttpCall for v1::RevokeLeaseRequest {
     }
 }
 
+/// Returns whether `text` is malformed and matches no lease, which Vault treats as already revoked. A
+/// token, or an ID with quotes or a damaged namespace suffix, may name something valid instead, so
+/// the call rejects it.
+fn names_nothing(text: &str) -> bool {
+    let unquoted = text.trim_matches(['"', '\'']);
+    let without_suffix = unquoted.rsplit_once('.').map_or(unquoted, |(id, _)| id);
+    let is_lease_id = [unquoted, without_suffix]
+        .map(LeaseId::parse)
+        .iter()
+        .any(Result::is_ok);
+
+    !text.is_empty() && !is_lease_id && !TokenId::looks_like_token(unquoted)
+}
+
 impl HttpCall for v1::RevokePrefixRequest {
     const ROUTES: &'static [Route] = &[
         write("/v1/sys/leases/revoke-prefix/{prefix...}"),
@@ -235,7 +249,7 @@ impl HttpCall for v1::RevokePrefixRequest {
         write("/v1/sys/revoke-prefix/{prefix...}"),
         write(LEGACY_FORCE).with_help(FORCE_HELP),
     ];
-    const FIELDS: &'static [Field] = &[SYNC, REPEATED_PREFIX];
+    const FIELDS: &'static [Field] = &[SYNC, OWN_LEASES_ONLY, REPEATED_PREFIX];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         input.is_async = input.fields.optional_flag(&SYNC)? == Some(false);
@@ -244,6 +258,7 @@ impl HttpCall for v1::RevokePrefixRequest {
             prefix: input.capture().unwrap_or_default().to_owned(),
             force: matches!(input.pattern, FORCE | LEGACY_FORCE),
             no_wait: input.is_async,
+            own_leases_only: input.fields.flag(&OWN_LEASES_ONLY)?,
         })
     }
 

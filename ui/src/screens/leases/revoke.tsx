@@ -46,11 +46,11 @@ export function RevokeLeases({ node, live, onClose }: { node: LeaseNode; live: L
     );
   }
   const prefix = node.path.slice(0, -1);
+  const ownOnly = !can(revokePath(node), "sudo");
   const revokeAll = async () => {
-    const { ownLeasesOnly, warnings } = await leases.revokePrefix({ prefix });
+    const { ownLeasesOnly, warnings } = await leases.revokePrefix({ prefix, ownLeasesOnly: ownOnly });
     report(`Revoked ${ownLeasesOnly ? "only your" : "the"} leases under ${node.path}.`, warnings);
   };
-  const ownOnly = !can(revokePath(node), "sudo");
   const ending = live.rows.filter(
     (lease) =>
       !lease.ending && lease.id.startsWith(node.path) && (!ownOnly || lease.owner === tokenInfo.value?.accessor),
@@ -61,7 +61,7 @@ export function RevokeLeases({ node, live, onClose }: { node: LeaseNode; live: L
       action="Revoke"
       danger
       wide
-      command={cli("lease revoke", { prefix: true }, prefix)}
+      command={cli("lease revoke", { prefix: true, own: ownOnly }, prefix)}
       confirmText="revoke"
       disabled={!can.ready || !live.list.complete}
       run={revokeAll}

@@ -208,6 +208,18 @@ fn a_descendants_list_constraint_is_not_bypassed() {
 }
 
 #[test]
+fn an_auth_methods_name_does_not_cover_a_descendant() {
+    let server = populated_server();
+    server.run("tenure auth enable -ns=shop -path=people userpass");
+    let token = server.token_with_policy(&responder_policy(&["", "shop/", "shop/eu/"]));
+
+    let (stdout, stderr) = run_partly(&server, &token, "lease revoke -prefix people");
+
+    assert!(stderr.contains("revoke `auth/people`"), "{stderr}");
+    assert!(!stdout.contains("Success"), "{stdout}");
+}
+
+#[test]
 fn a_namespace_without_sudo_is_not_covered() {
     let server = populated_server();
     let own_only = r#"path "shop/eu/sys/leases/*" { capabilities = ["list", "update"] }"#;
@@ -215,10 +227,12 @@ fn a_namespace_without_sudo_is_not_covered() {
 
     for command in &COMMANDS[2..] {
         let (stdout, stderr) = run_partly(&server, &token, command);
-        assert!(
-            stderr.contains("shop/eu/: only your own leases"),
-            "{command}: {stderr}"
-        );
+        let gap = if command.contains("revoke") {
+            "shop/eu/: permission denied"
+        } else {
+            "shop/eu/: only your own leases"
+        };
+        assert!(stderr.contains(gap), "{command}: {stderr}");
         assert!(!stdout.contains("Success"), "{command}: {stdout}");
     }
 }
