@@ -172,6 +172,8 @@ class Platforms(unittest.TestCase):
             self.assertEqual(config(enabled).splitlines().count("ui = true"), 1)
         self.assertNotIn("publishNotReadyAddresses", service)
         self.assertTrue(render("--set", "ui.enabled=true")["Service/tenure-ui"]["spec"]["publishNotReadyAddresses"])
+        exposed = render("--set", "ui.enabled=true,ui.serviceType=LoadBalancer")
+        self.assertNotIn("publishNotReadyAddresses", exposed["Service/tenure-ui"]["spec"])
         self.assertNotIn("Service/tenure-ui", variant("vault-helm"))
 
     def test_workload_identity_marks_the_account_and_the_pods(self) -> None:

@@ -80,8 +80,8 @@ server:
     raft:
       enabled: true
       setNodeId: true
-      # "lease" (the server's default) or "quorum". Use quorum if a hypervisor can pause the
-      # Kubernetes nodes. It adds a round trip to each read on the active node.
+      # "quorum" (the server's default) or "lease". A lease saves a round trip for each read on the
+      # active node, but is unsafe if a hypervisor can pause the Kubernetes nodes.
       readConfirmation: ""
       # With "enforce" (the server's default), a node stops serving if its state differs from the
       # majority's. "report" only raises a problem. "off" also skips automatic state checks; quote
@@ -476,7 +476,7 @@ ui:
   # "-" follows global.enabled.
   enabled: false
   # Include sealed pods, so that the console can unseal them, and also uninitialized pods. "-" does
-  # so only without auto-unseal.
+  # so only for the type ClusterIP, and without auto-unseal.
   publishNotReadyAddresses: "-"
   # In HA mode, select only the active pod. This needs server.serviceAccount.serviceDiscovery.
   activeVaultPodOnly: false

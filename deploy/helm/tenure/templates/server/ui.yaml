@@ -33,7 +33,7 @@ spec:
   {{- end }}
   {{- include "tenure.fields" (list . 2 (dict "loadBalancerSourceRanges" $ui.loadBalancerSourceRanges "ipFamilies" $ui.serviceIPFamilies)) }}
   {{- $notReady := toString $ui.publishNotReadyAddresses }}
-  {{- if or (eq $notReady "true") (and (eq $notReady "-") (not (include "tenure.hasSealProvider" .))) }}
+  {{- if or (eq $notReady "true") (and (eq $notReady "-") (eq $ui.serviceType "ClusterIP") (not (include "tenure.hasSealProvider" .))) }}
   publishNotReadyAddresses: true
   {{- end }}
   selector:
