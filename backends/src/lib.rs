@@ -69,7 +69,7 @@ pub use framework::{
     postgres_url,
     records::Record,
     request::{Page, Request, Scope},
-    resource, setting, unsupported,
+    resource, setting, unknown, unsupported,
     values::Values,
 };
 use framework::{

@@ -6,9 +6,9 @@ mod tests;
 /// Maximum number of strings in a JSON body, including keys, because each is an allocation. This is
 /// well above the limit of 1,000 that OpenBao users run into.
 pub const JSON_STRINGS_MAX: usize = 10_000;
-/// Maximum number of ignored fields that one warning names.
+/// Maximum number of unused fields that one warning or error names.
 pub const IGNORED_NAMES_MAX: usize = 16;
-/// Maximum number of characters that a warning prints of each name.
+/// Maximum number of characters that it prints of each name.
 pub const IGNORED_NAME_CHARS_MAX: usize = 64;
 /// The size of kv metadata at which a page of a detailed list ends.
 pub const KV_DETAILS_PAGE_BYTES: usize = 1 << 20;

@@ -19,7 +19,7 @@ use crate::framework::{
     parameters::ParameterReader,
     pattern::Capture,
     request::{Page, Request, Scope},
-    unsupported,
+    unknown, unsupported,
     values::Body,
 };
 
@@ -306,8 +306,8 @@ impl<'a> Target<'a> {
         let body = Body::read(self.checked_data()?)?;
         let resolved = self.resolved.as_ref().map_err(RequestError::clone)?;
         let sent_fields = body.fields().iter().map(|(name, value)| (&**name, *value));
-        let mut ignored = resolved.endpoint.ignored_fields(sent_fields)?;
-        ignored.retain(|name| !resolved.is_repeated_from_path(&body, name));
+        let sent_fields = sent_fields.filter(|field| !resolved.is_repeated_from_path(*field));
+        let ignored = resolved.endpoint.ignored_fields(sent_fields)?;
         body.check(resolved.endpoint.fields)?;
 
         let mut request = Request {
@@ -389,17 +389,19 @@ impl<'a> ResolvedEndpoint<'a> {
         })
     }
 
-    /// Returns whether a field only repeats a variable of the path. hvac sends a role's name twice.
-    fn is_repeated_from_path(&self, body: &Body<'_>, name: &str) -> bool {
-        let value = body
-            .fields()
-            .get(name)
-            .copied()
-            .and_then(crate::json::string);
-        let mut captures = self.captures.iter();
-        captures.any(|capture| {
-            capture.name == name && value.as_deref() == Some(capture.segments.join("/").as_str())
-        })
+    /// Returns whether a field, given as name and JSON text, only repeats a variable or the mount's name.
+    fn is_repeated_from_path(&self, field: (&str, &str)) -> bool {
+        if self.endpoint.has_field(field.0) {
+            return false;
+        }
+        let mount = self.mount.path.as_str();
+        let mount = (
+            "mount_point",
+            mount.strip_prefix("auth/").unwrap_or(mount).to_owned(),
+        );
+        let variables = self.captures.iter();
+        let variables = variables.map(|capture| (capture.name, capture.segments.join("/")));
+        unknown::repeats_path(field, self.endpoint.unsupported, variables.chain([mount]))
     }
 
     fn scope<'s>(&'s self, context: Context<'s>, caller: Option<&'s CallerToken>) -> Scope<'s> {

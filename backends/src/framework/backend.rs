@@ -24,6 +24,7 @@ use super::{
     pattern::{self, Capture},
     request::{Request, Scope},
     resource::Configuration,
+    unknown::reject_unknown,
     unsupported::{SNAPSHOT_PARAMETERS, Unsupported, check_unused_fields},
     watch::WatchSupport,
 };
@@ -270,8 +271,8 @@ pub struct Endpoint {
     pub verb: Verb,
     /// The authentication that the endpoint requires.
     pub caller: EndpointAuth,
-    /// The fields that the endpoint implements. Unknown fields are ignored with a warning that
-    /// names them.
+    /// The fields that the endpoint implements. An unknown field fails a write, and a read ignores
+    /// it with a warning.
     pub fields: &'static [Field],
     /// The fields that Vault or OpenBao accept here and that Tenure does not implement.
     pub unsupported: &'static [Unsupported],
@@ -317,25 +318,39 @@ impl Endpoint {
         }
     }
 
+    /// Returns whether the endpoint implements a field of this name.
+    pub fn has_field(&self, name: &str) -> bool {
+        let mut declared = self.fields.iter();
+        declared.any(|field| field.kind == FieldKind::Others || field.has_name(name))
+    }
+
     /// Returns the names of the request fields, given as name and JSON text, that the endpoint
     /// ignores.
     ///
     /// # Errors
-    /// As for [`check_unused_fields`].
+    /// As for [`check_unused_fields`] and, unless this is a read, [`reject_unknown`].
     pub fn ignored_fields<'a>(
         &self,
         fields: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Vec<&'a str>, RequestError> {
-        let is_declared = |name: &str| {
-            let mut declared = self.fields.iter();
-            declared.any(|field| field.kind == FieldKind::Others || field.has_name(name))
-        };
         let unused: Vec<_> = fields
             .into_iter()
-            .filter(|(name, _)| !is_declared(name))
+            .filter(|(name, _)| !self.has_field(name))
             .collect();
-        if self.verb == Verb::Read {
-            check_unused_fields(&[SNAPSHOT_PARAMETERS], unused.iter().copied())?;
+        match self.verb {
+            Verb::Read => drop(check_unused_fields(
+                &[SNAPSHOT_PARAMETERS],
+                unused.iter().copied(),
+            )?),
+            Verb::List | Verb::Scan => {}
+            Verb::Write | Verb::Patch | Verb::Delete => {
+                reject_unknown(
+                    "field",
+                    self.fields,
+                    self.unsupported,
+                    unused.iter().copied(),
+                )?;
+            }
         }
         check_unused_fields(self.unsupported, unused)
     }

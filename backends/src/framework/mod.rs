@@ -41,6 +41,7 @@ pub mod resource;
 pub(crate) mod secret_bytes;
 pub mod setting;
 pub mod support;
+pub mod unknown;
 pub mod unsupported;
 pub(crate) mod values;
 pub(crate) mod watch;

@@ -2,7 +2,8 @@
 //!
 //! Backend endpoints and the `sys/` and `auth/token/` routes both declare such fields as
 //! [`Unsupported`] and pass every field they did not use through [`check_unused_fields`]. A field
-//! is never dropped silently unless its value is empty or the declared default.
+//! is never dropped silently unless its value is empty or the declared default. A write also passes
+//! them through [`super::unknown::reject_unknown`].
 
 use tenure_core::{request_error::RequestError, token::ErrorKind, types::Ttl};
 
@@ -11,7 +12,8 @@ use crate::{
     limits::{IGNORED_NAME_CHARS_MAX, IGNORED_NAMES_MAX},
 };
 
-/// Fields that Vault or OpenBao accept at an endpoint and that Tenure does not implement.
+/// Fields that an endpoint does not implement, although Vault or OpenBao accept them, clients send
+/// them, or a read of the same path returns them.
 #[derive(Clone, Copy, Debug)]
 pub struct Unsupported {
     /// The field names. A field of a nested object is written `object.field`.
@@ -20,6 +22,8 @@ pub struct Unsupported {
     pub default: Option<&'static str>,
     /// Why any other value is rejected. `None`: the field is ignored with a warning.
     pub rejection: Option<&'static str>,
+    /// Whether an empty value is rejected too.
+    pub rejects_empty: bool,
 }
 
 /// Parameters that redirect a request to a loaded snapshot. Vault accepts them on many paths.
@@ -35,16 +39,26 @@ impl Unsupported {
             names,
             default: None,
             rejection: Some(reason),
+            rejects_empty: false,
         }
     }
 
-    /// Declares fields that have no effect here. Unlike unknown fields, they cause no warning while
+    /// Like [`Self::rejected`], for fields that must not be ignored even if they are empty.
+    pub const fn always_rejected(names: &'static [&'static str], reason: &'static str) -> Self {
+        Self {
+            rejects_empty: true,
+            ..Self::rejected(names, reason)
+        }
+    }
+
+    /// Declares fields that have no effect here. They never fail a write, and cause no warning while
     /// they are empty or have their default value.
     pub const fn ignored(names: &'static [&'static str]) -> Self {
         Self {
             names,
             default: None,
             rejection: None,
+            rejects_empty: false,
         }
     }
 
@@ -81,7 +95,8 @@ pub fn check_unused_fields<'a>(
     let mut ignored = Vec::new();
     for (name, value) in unused {
         match declared.iter().find(|field| field.names.contains(&name)) {
-            Some(field) if is_unset(name, value) || field.is_default(value) => {}
+            Some(field) if is_unset(name, value) && !field.rejects_empty => {}
+            Some(field) if field.is_default(value) => {}
             Some(Unsupported {
                 rejection: Some(reason),
                 ..
@@ -103,23 +118,22 @@ pub fn warning(kind: &str, names: &[impl AsRef<str>]) -> Option<String> {
 
 /// Returns a bounded and escaped list of names that a client chose, or `None` if there are none.
 pub(crate) fn list_names(names: &[impl AsRef<str>]) -> Option<String> {
-    if names.is_empty() {
-        return None;
-    }
-    let listed: Vec<_> = names
-        .iter()
-        .take(IGNORED_NAMES_MAX)
-        .map(|name| printable(name.as_ref()))
-        .collect();
-    let more = match names.len() - listed.len() {
+    bounded_list(names.iter().map(|name| printable(name.as_ref())))
+}
+
+/// Joins the first entries and counts the others. Returns `None` if there are none.
+pub(super) fn bounded_list(entries: impl ExactSizeIterator<Item = String>) -> Option<String> {
+    let count = entries.len();
+    let listed: Vec<_> = entries.take(IGNORED_NAMES_MAX).collect();
+    let more = match count - listed.len() {
         0 => String::new(),
         count => format!(" and {count} more"),
     };
-    Some(format!("{}{more}", listed.join(", ")))
+    (count > 0).then(|| format!("{}{more}", listed.join(", ")))
 }
 
 /// Returns a name as it is if it is an ordinary identifier, and otherwise quoted and escaped.
-fn printable(name: &str) -> String {
+pub(super) fn printable(name: &str) -> String {
     let escaped = name.chars().flat_map(char::escape_default);
     let mut short: String = escaped.take(IGNORED_NAME_CHARS_MAX + 1).collect();
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
@@ -158,6 +172,7 @@ mod tests {
         Unsupported::rejected(&["flag"], "no").with_default("false"),
         Unsupported::rejected(&["ttl"], "no").with_default("0"),
         Unsupported::rejected(&["padding"], "no").with_default("oaep"),
+        Unsupported::always_rejected(&["policy"], "no"),
         Unsupported::ignored(&["hint"]).with_default("3600"),
     ];
 
@@ -184,6 +199,7 @@ mod tests {
             ("padding", r#""oaep""#, "accepted"),
             ("padding", r#""pkcs1v15"|0"#, "rejected"),
             ("hint", r#"3600|"1h"|null"#, "accepted"),
+            ("policy", r#"null|""|[]|"a""#, "rejected"),
             ("hint", "60", "warning"),
             ("unknown", r#"1|null|"""#, "warning"),
         ] {

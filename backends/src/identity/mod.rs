@@ -9,6 +9,7 @@ mod group;
 mod group_alias;
 pub(crate) mod mfa;
 pub(crate) mod oidc;
+mod unsupported;
 
 #[cfg(test)]
 mod tests;
@@ -55,6 +56,7 @@ pub static BACKEND: Backend = Backend::new(
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         fields: ENTITY,
+        unsupported: unsupported::ENTITY,
         ..Endpoint::new(
             Verb::Write,
             "entity",
@@ -76,6 +78,7 @@ const ENDPOINTS: &[Endpoint] = &[
     ),
     Endpoint {
         fields: ENTITY,
+        unsupported: unsupported::ENTITY,
         ..Endpoint::new(
             Verb::Write,
             "entity/id/{id}",
@@ -103,6 +106,7 @@ const ENDPOINTS: &[Endpoint] = &[
     ),
     Endpoint {
         fields: ENTITY,
+        unsupported: unsupported::ENTITY,
         ..Endpoint::new(
             Verb::Write,
             "entity/name/{name...}",
@@ -127,6 +131,7 @@ const ENDPOINTS: &[Endpoint] = &[
     },
     Endpoint {
         fields: ALIAS,
+        unsupported: unsupported::ALIAS,
         ..Endpoint::new(
             Verb::Write,
             "entity-alias",
@@ -148,6 +153,7 @@ const ENDPOINTS: &[Endpoint] = &[
     ),
     Endpoint {
         fields: ALIAS,
+        unsupported: unsupported::ALIAS,
         ..Endpoint::new(
             Verb::Write,
             "entity-alias/id/{id}",
@@ -172,6 +178,7 @@ const ENDPOINTS: &[Endpoint] = &[
     },
     Endpoint {
         fields: GROUP,
+        unsupported: unsupported::GROUP,
         ..Endpoint::new(
             Verb::Write,
             "group",
@@ -188,6 +195,7 @@ const ENDPOINTS: &[Endpoint] = &[
     ),
     Endpoint {
         fields: GROUP,
+        unsupported: unsupported::GROUP,
         ..Endpoint::new(
             Verb::Write,
             "group/id/{id}",
@@ -215,6 +223,7 @@ const ENDPOINTS: &[Endpoint] = &[
     ),
     Endpoint {
         fields: GROUP,
+        unsupported: unsupported::GROUP,
         ..Endpoint::new(
             Verb::Write,
             "group/name/{name...}",
@@ -230,6 +239,7 @@ const ENDPOINTS: &[Endpoint] = &[
     ),
     Endpoint {
         fields: GROUP_ALIAS,
+        unsupported: unsupported::ALIAS,
         ..Endpoint::new(
             Verb::Write,
             "group-alias",
@@ -251,6 +261,7 @@ const ENDPOINTS: &[Endpoint] = &[
     ),
     Endpoint {
         fields: GROUP_ALIAS,
+        unsupported: unsupported::ALIAS,
         ..Endpoint::new(
             Verb::Write,
             "group-alias/id/{id}",

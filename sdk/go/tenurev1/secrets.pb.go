@@ -8,8 +8,8 @@
 // Data is one JSON object in UTF-8. It is sent as bytes because google.protobuf.Struct stores
 // numbers as doubles and would corrupt large integers. The server validates the JSON (at most
 // 1,032,192 bytes and 64 levels deep) and stores it unchanged, so kv returns the same bytes. If a
-// key is repeated in an object, the last value applies. Unknown fields in options and
-// configurations are ignored, with a warning that names them. A Vault or OpenBao field that cannot
+// key is repeated in an object, the last value applies. An unknown field fails a write with
+// INVALID_ARGUMENT, unless its value is empty, false or 0. A Vault or OpenBao field that cannot
 // safely be ignored fails with UNIMPLEMENTED and reason NOT_OFFERED.
 //
 // The kv version 1 engine stores a secret at `<mount>/<name>`. A write replaces the whole secret

@@ -1,8 +1,9 @@
 """A recording proxy on loopback, which finds the request fields that the server ignores.
 
 The server names ignored fields in a warning. To prove that it would, the proxy adds an unknown field
-to each JSON object and query of a request. A successful response that omits this probe from its
-warnings comes from a handler that drops fields silently.
+to each JSON object and query of a request. Its value is false, because a write accepts no other kind.
+A successful response that omits this probe from its warnings comes from a handler that drops fields
+silently.
 """
 
 import contextlib
@@ -37,7 +38,7 @@ def add_probes(fields: dict[str, Any], prefix: str = "") -> set[str]:
         if isinstance(value, dict) and name not in MAPS:
             names |= add_probes(value, f"{prefix}{name}.")
 
-    fields[PROBE] = True
+    fields[PROBE] = False
     return names
 
 
@@ -70,7 +71,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             probes = add_probes(fields)
             body = json.dumps(fields).encode()
         if "?" in path:
-            path += f"&{PROBE}=true"
+            path += f"&{PROBE}=false"
             probes.add(f"?{PROBE}")
 
         headers = {name: value for name, value in self.headers.items() if name.lower() not in FRAMING_HEADERS}

@@ -178,6 +178,97 @@ fn unsupported_fields_are_rejected_and_change_nothing() {
 }
 
 #[test]
+fn a_write_with_an_unknown_field_changes_nothing() {
+    run(async |scenario| {
+        let mut server = DevServer::start(scenario).await?;
+        for line in [
+            "secrets enable transit",
+            "auth enable approle",
+            "kv put secret/a k=v",
+            "write -f transit/keys/k",
+        ] {
+            server.cli(line)?;
+        }
+        let in_body = "unknown query parameter: dry_run; a write takes its fields from the body";
+        for (method, path, body, expected) in [
+            (
+                "POST",
+                "auth/approle/role/r",
+                json!({ "token_bound_cidr": "10.0.0.0/8" }),
+                "unknown field: token_bound_cidr (did you mean token_bound_cidrs?)",
+            ),
+            (
+                "POST",
+                "auth/token/create",
+                json!({ "token_policies": ["app"] }),
+                "unknown field: token_policies (did you mean policies?)",
+            ),
+            ("POST", "auth/token/create", json!({ "policy": "app" }), "policy: not supported"),
+            ("POST", "auth/token/create-orphan", json!({ "policy": "" }), "policy: not supported"),
+            (
+                "POST",
+                "sys/mounts/m",
+                json!({ "type": "kv", "max_lease_ttl": "1h" }),
+                "unknown field: max_lease_ttl (did you mean config.max_lease_ttl?)",
+            ),
+            ("POST", "auth/token/revoke-entity?dry_run=true", json!({ "entity": "e" }), in_body),
+            ("POST", "secret/data/a?dry_run", json!({ "data": {} }), in_body),
+            ("POST", "sys/storage/raft/snapshot?dry_run=true", json!({}), in_body),
+            ("DELETE", "secret/data/a", json!({ "versions": [2] }), "unknown field: versions"),
+            ("DELETE", "secret/data/a?version=2", Value::Null, "unknown query parameter: version"),
+            (
+                "POST",
+                "transit/encrypt/k",
+                json!({ "batch_input": [{ "plaintext": "", "contxt": "YQ==" }] }),
+                "unknown batch_input field: contxt (did you mean context?)",
+            ),
+        ] {
+            let response = server.expect(400, method, path, body).await?;
+            ensure_contains(response["errors"][0].to_string(), expected)?;
+        }
+        server
+            .http
+            .request("DELETE", "secret/data/a", r#"{"versions":[2],}"#)
+            .await?
+            .must_be(400)?;
+        let (_, error) = server.cli_as(ROOT, 2, "write auth/approle/role/r tokn_ttl=1h")?;
+        ensure_contains(error, "did you mean token_ttl?")?;
+
+        server.expect(404, "GET", "auth/approle/role/r", Value::Null).await?;
+        ensure_contains(server.cli("kv get -field=k secret/a")?.0, "v")?;
+        let tokens = server.expect(200, "LIST", "auth/token/accessors", Value::Null).await?;
+        ensure_equal(&tokens["data"]["keys"][1], &Value::Null)
+    });
+}
+
+#[test]
+fn a_write_accepts_what_the_server_returned() {
+    run(async |scenario| {
+        let mut server = DevServer::start(scenario).await?;
+        for line in [
+            "secrets enable transit",
+            "write -f transit/keys/k",
+            "auth enable userpass",
+            "auth tune -user-lockout-threshold=3 userpass",
+        ] {
+            server.cli(line)?;
+        }
+
+        let batch = json!({ "batch_input": [{ "plaintext": "YQ==" }] });
+        let encrypted = server.expect(200, "POST", "transit/encrypt/k", batch).await?;
+        let batch = json!({ "batch_input": encrypted["data"]["batch_results"] });
+        server.expect(200, "POST", "transit/decrypt/k", batch).await?;
+
+        let tuning = server.expect(200, "GET", "sys/auth/userpass/tune", Value::Null).await?;
+        server.expect(200, "POST", "sys/auth/userpass/tune", tuning["data"].clone()).await?;
+
+        // node-vault sends the parts of the path too.
+        let user = json!({ "mount_point": "userpass", "username": "Ann", "password": "p" });
+        server.expect(204, "POST", "auth/userpass/users/Ann", user).await.map(drop)
+    });
+}
+
+#[test]
 fn ignored_fields_are_named_and_aliases_are_used() {
     run(async |scenario| {
         let mut server = DevServer::start(scenario).await?;
@@ -194,13 +285,13 @@ fn ignored_fields_are_named_and_aliases_are_used() {
             (
                 "POST",
                 "auth/approle/role/r",
-                json!({ "token_tll": 1 }),
+                json!({ "token_tll": 0 }),
                 vec!["fields were ignored: token_tll"],
             ),
             (
                 "POST",
-                "auth/token/create?ttl=1m",
-                json!({ "tll": 1 }),
+                "auth/token/create?ttl=",
+                json!({ "tll": "" }),
                 vec!["fields were ignored: tll", "query parameters were ignored: ttl"],
             ),
             (
@@ -219,13 +310,13 @@ fn ignored_fields_are_named_and_aliases_are_used() {
             (
                 "DELETE",
                 "secret/data/a",
-                json!({ "versions": [1] }),
+                json!({ "versions": [] }),
                 vec!["fields were ignored: versions"],
             ),
             (
                 "POST",
                 "sys/unseal",
-                json!({ "reset": true, "kye": 1 }),
+                json!({ "reset": true, "kye": null }),
                 vec!["fields were ignored: kye"],
             ),
             (
@@ -397,7 +488,7 @@ fn the_cli_prints_every_part_of_a_response() {
             "-wrap-ttl=1m",
         ] {
             let (out, err) =
-                server.cli(&format!("write {flag} sys/wrapping/rewrap token={token} extra=1"))?;
+                server.cli(&format!("write {flag} sys/wrapping/rewrap token={token} extra="))?;
             ensure_contains(format!("{out}{err}"), "were ignored: extra")?;
             let printed = out.split([' ', '"', '\n']).find(|word| word.starts_with("hvs."));
             token = printed.ok_or(format!("{flag} printed no token: {out}"))?.to_owned();
@@ -460,19 +551,17 @@ fn lease_requests_without_sudo_say_that_they_cover_only_the_callers_leases() {
             ensure_contains(&response["warnings"], &format!("own leases were {verb}"))?;
         }
 
-        let warning = "only the caller's own leases were revoked";
-        let (out, err) = server.cli_as(&token, 0, "lease revoke -prefix app")?;
-        ensure_contains(&out, "only your own leases")?;
-        ensure_contains(err, warning)?;
-        server.cli_as(ROOT, 2, &format!("lease lookup {own_lease}"))?;
-        server.cli(&format!("lease lookup {other}"))?;
         let path = "sys/leases/revoke-prefix/app";
-        for (status, body) in [(200, Value::Null), (202, json!({ "sync": false }))] {
-            ensure_contains(
-                &server.expect(status, "POST", path, body).await?["warnings"],
-                warning,
-            )?;
-        }
+        server.expect(403, "POST", path, Value::Null).await?;
+        let (_, err) = server.cli_as(&token, 2, "lease revoke -prefix app")?;
+        ensure_contains(err, "-own")?;
+        server.cli(&format!("lease lookup {own_lease}"))?;
+
+        let (out, _) = server.cli_as(&token, 0, "lease revoke -prefix -own app")?;
+        ensure_contains(&out, "your own leases")?;
+        server.cli_as(ROOT, 2, &format!("lease lookup {own_lease}"))?;
+        server.expect(204, "POST", path, json!({ "own_leases_only": true })).await?;
+        server.cli(&format!("lease lookup {other}"))?;
 
         server.http.with_token(ROOT);
         server.expect(204, "POST", path, Value::Null).await?;

@@ -137,7 +137,7 @@ async fn check_redirects(cluster: &mut ServerCluster, active: usize) -> TestResu
     let root = cluster.root();
     let no_forwarding =
         format!("x-vault-token: {}\r\nx-vault-no-request-forwarding: true\r\n", root.expose());
-    let (path, body) = ("/v1/cubbyhole/a%20b?x=1", r#"{"k":"v"}"#);
+    let (path, body) = ("/v1/cubbyhole/a%20b?x=0", r#"{"k":"v"}"#);
     for index in 0..3 {
         let mut http = Http::connect(cluster, index, "").await?;
         let response = http.send("PUT", path, &no_forwarding, body).await?;

@@ -23,6 +23,7 @@ use crate::{
     declare::Declared,
     errors::wrong_credentials,
     resource::{Configuration, Resource},
+    unsupported::Unsupported,
 };
 
 const NAMES: &[CaseInsensitive] = &[CaseInsensitive::new("role/{role_name}")];
@@ -81,7 +82,12 @@ const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         fields: role::Role::FIELDS,
         exists: Some(role::exists),
-        unsupported: &[token_fields::ALIAS_METADATA, token_fields::STRICTLY_BIND_IP],
+        unsupported: &[
+            token_fields::ALIAS_METADATA,
+            token_fields::STRICTLY_BIND_IP,
+            // The name under which hvac sends `local_secret_ids`, which has no effect.
+            Unsupported::ignored(&["enable_local_secret_ids"]).with_default("false"),
+        ],
         ..Endpoint::new(
             Verb::Write,
             "role/{role_name}",
@@ -142,6 +148,7 @@ const ENDPOINTS: &[Endpoint] = &[
     ),
     Endpoint {
         fields: &GENERATE_FIELDS,
+        unsupported: &[Unsupported::ignored(&["after", "limit"])],
         ..Endpoint::new(
             Verb::Write,
             "role/{role_name}/secret-id",

@@ -41,6 +41,7 @@ const UNSUPPORTED_IN_CONFIG: &[Unsupported] = &[
     .with_default("false"),
 ];
 const UNSUPPORTED_IN_ROLE: &[Unsupported] = &[
+    Unsupported::ignored(&["bound_iam_principal_id", "role_id"]),
     Unsupported::rejected(
         &[
             "bound_account_id",

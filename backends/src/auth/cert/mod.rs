@@ -30,6 +30,7 @@ use crate::{
     errors::LOGIN_DENIED,
     limits::CERT_CRL_UPLOAD_BYTES_MAX,
     resource::{Configuration, Resource},
+    unsupported::Unsupported,
 };
 
 const NAMES: &[CaseInsensitive] = &[
@@ -130,6 +131,7 @@ const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         fields: crl::FIELDS,
         data_bytes_max: CERT_CRL_UPLOAD_BYTES_MAX,
+        unsupported: &[Unsupported::ignored(&["cdp", "serials"])],
         ..Endpoint::new(
             Verb::Write,
             "crls/{name}",

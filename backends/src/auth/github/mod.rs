@@ -33,6 +33,7 @@ use crate::{
     fields::{Field, FieldKind},
     request::Request,
     resource::{Configuration, Resource},
+    unsupported::Unsupported,
 };
 
 const TOKEN: Field = Field::new(
@@ -115,6 +116,7 @@ const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         fields: &[map::VALUE],
         exists: Some(map::exists::<Team>),
+        unsupported: &[Unsupported::ignored(&["key"])],
         ..Endpoint::new(
             Verb::Write,
             "map/teams/{name}",
@@ -144,6 +146,7 @@ const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         fields: &[map::VALUE],
         exists: Some(map::exists::<User>),
+        unsupported: &[Unsupported::ignored(&["key"])],
         ..Endpoint::new(
             Verb::Write,
             "map/users/{name}",

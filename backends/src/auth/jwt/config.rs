@@ -29,13 +29,16 @@ const CODE: &str = "code";
 const ID_TOKEN: &str = "id_token";
 const FORM_POST: &str = "form_post";
 
-pub(super) const UNSUPPORTED: &[Unsupported] = &[Unsupported::rejected(
-    &[
-        "unsupported_critical_cert_extensions",
-        "override_allowed_server_names",
-    ],
-    "the provider's certificate is always verified in full",
-)];
+pub(super) const UNSUPPORTED: &[Unsupported] = &[
+    Unsupported::ignored(&["gsuite_service_account_set"]),
+    Unsupported::rejected(
+        &[
+            "unsupported_critical_cert_extensions",
+            "override_allowed_server_names",
+        ],
+        "the provider's certificate is always verified in full",
+    ),
+];
 
 record! {
     /// The location of a JSON Web Key Set.

@@ -40,6 +40,7 @@ pub(super) const UNSUPPORTED: &[Unsupported] = &[
     )
     .with_default("false"),
     Unsupported::ignored(&["oidc_disable_confirmation"]).with_default("false"),
+    Unsupported::rejected(&["cel_program", "message"], "CEL roles are not implemented"),
 ];
 
 record! {

@@ -94,7 +94,10 @@ const ENDPOINTS: &[Endpoint] = &[
     ),
     Endpoint {
         fields: Config::FIELDS,
-        unsupported: &[ANNOTATIONS],
+        unsupported: &[
+            ANNOTATIONS,
+            Unsupported::ignored(&["token_reviewer_jwt_set"]),
+        ],
         ..Endpoint::new(
             Verb::Write,
             "config",

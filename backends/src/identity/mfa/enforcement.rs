@@ -22,6 +22,7 @@ use crate::{
     fields::{Field, FieldKind},
     limits::{MFA_ENFORCEMENT_METHODS_MAX, MFA_ENFORCEMENTS_MAX, MFA_TARGETS_MAX},
     request::Request,
+    unsupported::Unsupported,
 };
 
 const METHOD_IDS: Field = Field::new(
@@ -68,6 +69,12 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     ),
     Endpoint {
         fields: &[METHOD_IDS, ACCESSORS, TYPES, GROUP_IDS, ENTITY_IDS],
+        unsupported: &[Unsupported::ignored(&[
+            "id",
+            "name",
+            "namespace_id",
+            "namespace_path",
+        ])],
         ..Endpoint::new(
             Verb::Write,
             "mfa/login-enforcement/{name}",

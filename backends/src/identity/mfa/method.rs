@@ -14,9 +14,10 @@ use super::{
     list_sorted, require_version,
 };
 use crate::{
-    backend::{Endpoint, Reply, Verb},
+    backend::{Endpoint, EndpointHandler, Reply, Verb},
     declare::{Declared, record},
     errors::NOT_FOUND,
+    fields::Field,
     limits::{MFA_KEY_BYTES_MAX, MFA_KEY_BYTES_MIN, MFA_METHODS_MAX, TOTP_QR_PIXELS_MAX},
     records::Record,
     request::Request,
@@ -34,6 +35,7 @@ const UNSUPPORTED: &[Unsupported] = &[
     )
     .with_default("false"),
     Unsupported::rejected(&["name"], "use method_name"),
+    Unsupported::ignored(&["id", "namespace_id", "namespace_path", "type"]),
 ];
 
 const WRITE: Endpoint = Endpoint {
@@ -85,35 +87,22 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         delete,
         "Delete a TOTP method and all its secrets, unless a login enforcement uses it.",
     ),
-    Endpoint::new(Verb::Write, "mfa/method/duo", |_| reject("Duo"), REJECTED),
-    Endpoint::new(
-        Verb::Write,
-        "mfa/method/duo/{method_id}",
-        |_| reject("Duo"),
-        REJECTED,
-    ),
-    Endpoint::new(Verb::Write, "mfa/method/okta", |_| reject("Okta"), REJECTED),
-    Endpoint::new(
-        Verb::Write,
-        "mfa/method/okta/{method_id}",
-        |_| reject("Okta"),
-        REJECTED,
-    ),
-    Endpoint::new(
-        Verb::Write,
-        "mfa/method/pingid",
-        |_| reject("PingID"),
-        REJECTED,
-    ),
-    Endpoint::new(
-        Verb::Write,
-        "mfa/method/pingid/{method_id}",
-        |_| reject("PingID"),
-        REJECTED,
-    ),
+    rejecting("mfa/method/duo", |_| reject("Duo")),
+    rejecting("mfa/method/duo/{method_id}", |_| reject("Duo")),
+    rejecting("mfa/method/okta", |_| reject("Okta")),
+    rejecting("mfa/method/okta/{method_id}", |_| reject("Okta")),
+    rejecting("mfa/method/pingid", |_| reject("PingID")),
+    rejecting("mfa/method/pingid/{method_id}", |_| reject("PingID")),
 ];
 
-const REJECTED: &str = "Return an error, because only TOTP methods are supported.";
+const fn rejecting(path: &'static str, run: EndpointHandler) -> Endpoint {
+    const FIELDS: &[Field] = &[Field::others("Settings of the method.").secret()];
+    let help = "Return an error, because only TOTP methods are supported.";
+    Endpoint {
+        fields: FIELDS,
+        ..Endpoint::new(Verb::Write, path, run, help)
+    }
+}
 
 record! {
     /// A stored method. Its record name is its ID.

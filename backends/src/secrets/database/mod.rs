@@ -42,6 +42,7 @@ use crate::{
     records::{self, Record},
     request::{Request, Scope},
     resource::{Configuration, Resource},
+    unsupported::Unsupported,
 };
 
 /// The engine.
@@ -142,6 +143,14 @@ const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         fields: connection::FIELDS,
         exists: Some(connection::exists),
+        unsupported: &[
+            Unsupported::ignored(&[
+                "backend",
+                "connection_details",
+                "root_credentials_rotate_statements",
+            ]),
+            Unsupported::ignored(&["use_private_ip"]).with_default("false"),
+        ],
         ..Endpoint::new(
             Verb::Write,
             "config/{name}",
@@ -211,6 +220,15 @@ const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         fields: static_role::FIELDS,
         exists: Some(static_role::exists),
+        unsupported: &[Unsupported::ignored(&[
+            "current_username",
+            "last_rotation_error",
+            "last_vault_rotation",
+            "next_vault_rotation",
+            "password_adopted",
+            "rotation_overdue_since",
+            "rotation_pending",
+        ])],
         ..Endpoint::new(
             Verb::Write,
             "static-roles/{name}",

@@ -18,6 +18,7 @@ use crate::{
     declare::Declared,
     hooks::CredentialHooks,
     resource::{Configuration, Resource},
+    unsupported::Unsupported,
 };
 
 /// The connection name under which all of a mount's credentials are stored.
@@ -63,6 +64,7 @@ const ENDPOINTS: &[Endpoint] = &[
     ),
     Endpoint {
         fields: config::Config::FIELDS,
+        unsupported: &[Unsupported::ignored(&["service_account_jwt_set"])],
         ..Endpoint::new(
             Verb::Write,
             "config",
@@ -88,6 +90,7 @@ const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         fields: role::Role::FIELDS,
         exists: Some(role::exists),
+        unsupported: &[Unsupported::ignored(&["name"])],
         ..Endpoint::new(
             Verb::Write,
             "roles/{name}",

@@ -59,6 +59,10 @@ const UNSUPPORTED_IN_CSR: &[Unsupported] = &[
     // The signing CA chooses the lifetime.
     Unsupported::ignored(&["ttl", "not_after", "not_before"]),
     Unsupported::ignored(&["not_before_duration"]).with_default("30"),
+    Unsupported::rejected(
+        &["exported"],
+        "the path selects whether the key is exported",
+    ),
 ];
 
 const fn intermediate(path: &'static str, help: &'static str) -> Endpoint {

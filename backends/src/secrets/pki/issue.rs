@@ -81,6 +81,7 @@ const UNSUPPORTED: &[Unsupported] = &[
         "ip_sans",
         "uri_sans",
         "user_ids",
+        "serial_number",
     ]),
     Unsupported::ignored(&["exclude_cn_from_sans"]).with_default("true"),
 ];

@@ -27,13 +27,24 @@ pub(super) const ISSUER_NAME: Field = Issuer::FIELD.issuer_name;
 const USAGE: Field = Issuer::FIELD.usage;
 const TEMPLATING: Field = Issuer::FIELD.enable_aia_url_templating;
 const FOLLOWS_LATEST: Field = Config::FIELD.default_follows_latest_issuer;
-const UNSUPPORTED: &[Unsupported] = &[Unsupported::ignored(&[
-    "disable_critical_extension_checks",
-    "disable_name_checks",
-    "disable_name_constraint_checks",
-    "disable_path_length_checks",
-])
-.with_default("false")];
+const UNSUPPORTED: &[Unsupported] = &[
+    Unsupported::ignored(&[
+        "ca_chain",
+        "certificate",
+        "issuer_id",
+        "key_id",
+        "revocation_time",
+        "revocation_time_rfc3339",
+        "revoked",
+    ]),
+    Unsupported::ignored(&[
+        "disable_critical_extension_checks",
+        "disable_name_checks",
+        "disable_name_constraint_checks",
+        "disable_path_length_checks",
+    ])
+    .with_default("false"),
+];
 const NEW_DEFAULT: Field = Field::new(
     DEFAULT,
     FieldKind::Text,

@@ -71,6 +71,11 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     ),
     Endpoint {
         fields: &[KEY_NAME],
+        unsupported: &[Unsupported::ignored(&[
+            "key_id",
+            "key_type",
+            "subject_key_id",
+        ])],
         ..Endpoint::new(Verb::Write, PATH, rename, "Rename a key.")
     },
     Endpoint::new(

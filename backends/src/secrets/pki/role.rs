@@ -28,6 +28,7 @@ use crate::{
 };
 
 const UNSUPPORTED: &[Unsupported] = &[
+    Unsupported::ignored(&["backend"]),
     Unsupported::ignored(&["no_store_metadata"]).with_default("false"),
     Unsupported::rejected(&["allow_token_displayname"], "use allowed_domains_template")
         .with_default("false"),

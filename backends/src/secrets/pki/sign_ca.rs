@@ -24,6 +24,7 @@ use crate::{
     fields::{Field, FieldKind},
     join::joined,
     request::Request,
+    unsupported::Unsupported,
 };
 
 const USE_CSR_VALUES: Field = Field::new(
@@ -65,9 +66,13 @@ const MATCH_ALGORITHMS: Field = Field::new(
     "Reject a certificate whose type of key differs from the issuer's.",
 );
 
+/// Signing adds no issuer to this mount.
+const UNSUPPORTED: &[Unsupported] = &[Unsupported::ignored(&["issuer_name"])];
+
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         fields: joined!(Field, &[INTERMEDIATE_FIELDS, &[ISSUER_REF]]),
+        unsupported: UNSUPPORTED,
         ..Endpoint::new(
             Verb::Write,
             "root/sign-intermediate",
@@ -77,6 +82,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     },
     Endpoint {
         fields: INTERMEDIATE_FIELDS,
+        unsupported: UNSUPPORTED,
         ..Endpoint::new(
             Verb::Write,
             "issuer/{issuer_ref}/sign-intermediate",

@@ -45,10 +45,13 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(Verb::Read, "config/ca", read, "Read the CA's public key."),
     Endpoint {
         fields: &[GENERATE, KEY_TYPE, keys::KEY_BITS, PRIVATE_KEY, PUBLIC_KEY],
-        unsupported: &[Unsupported::rejected(
-            &["managed_key_id", "managed_key_name"],
-            "the CA key must be stored in Tenure",
-        )],
+        unsupported: &[
+            Unsupported::rejected(
+                &["managed_key_id", "managed_key_name"],
+                "the CA key must be stored in Tenure",
+            ),
+            Unsupported::ignored(&["issuer_name"]),
+        ],
         ..Endpoint::new(
             Verb::Write,
             "config/ca",

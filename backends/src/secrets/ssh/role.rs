@@ -31,6 +31,9 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
                 .with_default("default"),
             Unsupported::ignored(&["allow_wildcards_in_identity_templates"]).with_default("false"),
             Unsupported::ignored(&["port"]).with_default("22"),
+            // hvac sends the fields of dynamic keys, which Vault has removed.
+            Unsupported::ignored(&["admin_user", "install_script", "key", "key_option_specs"]),
+            Unsupported::ignored(&["key_bits"]).with_default("1024"),
         ],
         ..Endpoint::new(
             Verb::Write,

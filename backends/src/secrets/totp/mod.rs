@@ -16,6 +16,7 @@ use crate::{
     backend::{Adapter, Availability, Backend, Endpoint, Migration, MountKind, Verb},
     declare::Declared,
     resource::{Configuration, Resource},
+    unsupported::Unsupported,
 };
 
 /// The engine.
@@ -72,6 +73,11 @@ const ENDPOINTS: &[Endpoint] = &[
     ),
     Endpoint {
         fields: &code::FIELDS,
+        unsupported: &[Unsupported::ignored(&[
+            "expire_time",
+            "generated",
+            "period",
+        ])],
         ..Endpoint::new(
             Verb::Write,
             "code/{name}",

@@ -10,6 +10,7 @@ use crate::{
     json::{Object, base64, inner_object},
     limits::BATCH_ITEMS_MAX,
     request::Request,
+    unknown::reject_unknown,
     unsupported::{Unsupported, check_unused_fields, is_empty, warning},
 };
 
@@ -145,6 +146,12 @@ impl<'a> Batch<'a> {
             .flat_map(|item| &item.0)
             .map(|(name, value)| (&**name, *value))
             .filter(|(name, _)| !is_read(name));
+        reject_unknown(
+            "batch_input field",
+            item_fields,
+            unsupported,
+            unused.clone(),
+        )?;
         let mut ignored = check_unused_fields(unsupported, unused)?;
         ignored.sort_unstable();
         ignored.dedup();

@@ -22,6 +22,24 @@ const SIGNATURE_CONTEXT: Unsupported = Unsupported::rejected(
 
 pub(super) const CREATE: &[Unsupported] = &[
     EXTERNAL_KEY,
+    Unsupported::ignored(&["context"]),
+    // A read returns these. Those that can change belong to `keys/{name}/config`.
+    Unsupported::ignored(&[
+        "convergent_encryption_version",
+        "deletion_allowed",
+        "imported_key",
+        "kdf",
+        "keys",
+        "latest_version",
+        "min_available_version",
+        "min_decryption_version",
+        "min_encryption_version",
+        "name",
+        "supports_decryption",
+        "supports_derivation",
+        "supports_encryption",
+        "supports_signing",
+    ]),
     Unsupported::rejected(
         &["parameter_set", "hybrid_key_type_ec", "hybrid_key_type_pqc"],
         "post-quantum and hybrid key types are not implemented",
@@ -35,19 +53,26 @@ pub(super) const ENCRYPT: &[Unsupported] = &[
         "the server chooses the nonce; use a convergent key for deterministic ciphertexts",
     ),
 ];
+/// The results of a batch have it, and programs pass them back. The ciphertext or signature has it too.
+const KEY_VERSION: Unsupported = Unsupported::ignored(&["key_version"]);
 /// The nonce is part of the ciphertext.
-pub(super) const DECRYPT: &[Unsupported] = &[Unsupported::ignored(&["nonce"])];
+pub(super) const DECRYPT: &[Unsupported] = &[KEY_VERSION, Unsupported::ignored(&["nonce"])];
 pub(super) const SIGN: &[Unsupported] = &[URL_ALGORITHM, SIGNATURE_CONTEXT];
 pub(super) const VERIFY: &[Unsupported] = &[
+    KEY_VERSION,
+    Unsupported::ignored(&["publickey"]),
     URL_ALGORITHM,
     SIGNATURE_CONTEXT,
     Unsupported::rejected(&["cmac", "mac_length"], "CMAC is not implemented").with_default("0"),
 ];
 pub(super) const HASH: &[Unsupported] = &[URL_ALGORITHM];
-pub(super) const RANDOM: &[Unsupported] = &[Unsupported::rejected(
-    &["urlbytes"],
-    "put the number in the path, or use the bytes field",
-)];
+pub(super) const RANDOM: &[Unsupported] = &[
+    Unsupported::rejected(
+        &["urlbytes"],
+        "put the number in the path, or use the bytes field",
+    ),
+    Unsupported::ignored(&["drbg"]),
+];
 pub(super) const EXPORT: &[Unsupported] = &[
     Unsupported::rejected(
         &["format"],

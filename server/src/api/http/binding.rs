@@ -16,7 +16,7 @@ pub trait HttpCall: Call {
     /// The routes that map to this call.
     const ROUTES: &'static [Route];
     /// The fields of all its routes: body fields in a write, and otherwise query parameters.
-    /// Warnings about unknown fields, OpenAPI, path help and the reference page derive from them.
+    /// The check for unknown fields, OpenAPI, path help and the reference page derive from them.
     const FIELDS: &'static [Field] = &[];
     /// Whether the call takes the raw body instead of parsed fields.
     const TAKES_BYTES: bool = false;

@@ -1,5 +1,5 @@
 //! The inputs of an HTTP request: path captures, query parameters and the body. Fields and
-//! parameters that the route does not declare produce a warning.
+//! parameters that the route does not declare fail a write, and produce a warning on a read.
 
 use bytes::Bytes;
 use http::HeaderValue;
@@ -7,6 +7,7 @@ use http_body_util::BodyExt;
 use tenure_backends::{
     fields::Field,
     limits::JSON_STRINGS_MAX,
+    unknown::{reject_unknown, repeats_path},
     unsupported::{SNAPSHOT_PARAMETERS, Unsupported, check_unused_fields, warning},
 };
 use tenure_core::types::text;
@@ -27,6 +28,8 @@ pub struct Input {
     pub declared: &'static [Field],
     /// The fields that the route rejects or ignores.
     pub unsupported: &'static [Unsupported],
+    /// Whether the request is a write, a patch or a deletion.
+    pub changes_state: bool,
     /// The path segments that the pattern captured.
     pub captures: Vec<String>,
     /// The query parameters.
@@ -75,20 +78,35 @@ impl Input {
     /// it after parsing and before the request has any effect.
     ///
     /// # Errors
-    /// One of them is rejected as unsupported.
+    /// One of them is rejected as unsupported, or is unknown to a write.
     pub fn review(&self) -> Result<Vec<String>, Error> {
         let fields = self.fields.undeclared(self.declared);
         let fields = fields.iter().map(|(name, value)| (name.as_str(), *value));
-        let fields = check_unused_fields(self.unsupported, fields)?;
+        let fields =
+            fields.filter(|field| !repeats_path(*field, self.unsupported, self.variables()));
         let query = self.query.undeclared(self.declared);
         let query = query.iter().map(|(name, value)| (*name, value.as_str()));
         let unsupported = [self.unsupported, &[SNAPSHOT_PARAMETERS]].concat();
+        if self.changes_state {
+            reject_unknown("field", self.declared, self.unsupported, fields.clone())?;
+            self.query.reject_unknown(self.declared, &unsupported)?;
+        }
+
+        let fields = check_unused_fields(self.unsupported, fields)?;
         let query = check_unused_fields(&unsupported, query)?;
         let warnings = [
             warning("fields", &fields),
             warning("query parameters", &query),
         ];
         Ok(warnings.into_iter().flatten().collect())
+    }
+
+    /// Returns the name and the text of each variable of the path.
+    fn variables(&self) -> impl Iterator<Item = (&str, &String)> {
+        let segments = self.pattern.split('/');
+        let names = segments.filter_map(|segment| segment.strip_prefix('{'));
+        let names = names.map(|name| name.trim_end_matches(['.', '}']));
+        names.zip(&self.captures)
     }
 }
 

@@ -148,13 +148,6 @@ impl HttpCall for v1::WriteRequest {
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let path = path(input);
-        // A write takes no fields from the query, so this request would really move the secret.
-        if path.contains("/move/") && input.query.has("dry_run") {
-            return Err(Error::invalid_argument(
-                "dry_run: must be in the body, not in the URL",
-            ));
-        }
-
         let content_type = input.content_type.as_ref();
         let data = match ocsp::post_data(&path, content_type, &input.bytes) {
             Some(data) => data,

@@ -226,6 +226,9 @@ async fn dispatch(
         && let RouteMatch::Route(entry, _) = route_table::find(operation, &path)
         && let Handler::Streamed(handler) = entry.handler
     {
+        if operation == Operation::Write {
+            query.disabled().reject_unknown(&[], &[])?;
+        }
         return handler(services, caller, body).await;
     }
 
@@ -395,16 +398,12 @@ impl RoutedRequest {
             return Ok(Fields::default());
         }
 
-        let fields = body::fields(self.content_type.as_ref(), &self.bytes);
-        // A DELETE needs no body, so one that cannot be parsed is not an error.
-        if self.operation == Operation::Delete {
-            return Ok(fields.unwrap_or_default());
-        }
-        fields
+        body::fields(self.content_type.as_ref(), &self.bytes)
     }
 
     fn into_input(self, fields: Fields, caller: &HttpCaller) -> Input {
         let entry = self.entry;
+        let changes_state = self.is_write() || self.operation == Operation::Delete;
         let query = if self.is_write() {
             self.query.disabled()
         } else {
@@ -419,6 +418,7 @@ impl RoutedRequest {
             pattern: entry.route.pattern,
             declared: &entry.fields,
             unsupported: entry.route.unsupported,
+            changes_state,
             captures: self.captures,
             query,
             fields,

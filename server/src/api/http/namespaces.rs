@@ -31,15 +31,18 @@ const CUSTOM_METADATA: Field = Field::new(
     "Metadata for operators. A write replaces all entries. In a patch, `null` removes an entry.",
 );
 
-const SEALS: &[Unsupported] = &[Unsupported::rejected(
-    &["seal", "seals", "pgp_keys"],
-    "all namespaces share the cluster's seal",
-)];
+const UNSUPPORTED: &[Unsupported] = &[
+    Unsupported::rejected(
+        &["seal", "seals", "pgp_keys"],
+        "all namespaces share the cluster's seal",
+    ),
+    Unsupported::ignored(&["id", "locked", "path", "tainted", "uuid"]),
+];
 
 impl HttpCall for v1::WriteNamespaceRequest {
     const ROUTES: &'static [Route] = &[write(NAMESPACE)];
     const FIELDS: &'static [Field] = &[CUSTOM_METADATA];
-    const UNSUPPORTED: &'static [Unsupported] = SEALS;
+    const UNSUPPORTED: &'static [Unsupported] = UNSUPPORTED;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
@@ -57,7 +60,7 @@ impl HttpCall for v1::WriteNamespaceRequest {
 impl HttpCall for v1::PatchNamespaceRequest {
     const ROUTES: &'static [Route] = &[patch(NAMESPACE)];
     const FIELDS: &'static [Field] = &[CUSTOM_METADATA];
-    const UNSUPPORTED: &'static [Unsupported] = SEALS;
+    const UNSUPPORTED: &'static [Unsupported] = UNSUPPORTED;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let mut request = Self {

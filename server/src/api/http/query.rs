@@ -1,7 +1,7 @@
 //! The query parameters of an HTTP request.
 
 use serde_json::{Map, Value};
-use tenure_backends::{fields::Field, json};
+use tenure_backends::{fields::Field, json, unknown::reject_unknown, unsupported::Unsupported};
 
 use super::route::{AFTER, LIMIT, percent_decode};
 use crate::{
@@ -17,6 +17,8 @@ const OPERATION_PARAMETERS: [&str; 3] = ["list", "scan", "help"];
 #[derive(Clone, Default)]
 pub struct QueryParams {
     pairs: Vec<(String, String)>,
+    /// The names that have no `=`, as in `?dry_run`.
+    flags: Vec<String>,
     /// If set, lookups find no parameters.
     is_disabled: bool,
 }
@@ -38,13 +40,17 @@ impl QueryParams {
                 format!("the query string has more than {HTTP_QUERY_PAIRS_MAX} parameters");
             return Err(Error::invalid_argument(message));
         }
+        let flags = query.split('&').filter(|pair| !pair.contains('='));
         Ok(Self {
             pairs,
+            flags: flags
+                .filter_map(|name| percent_decode(name, true))
+                .collect(),
             is_disabled: false,
         })
     }
 
-    /// Returns the query of a write, whose parameters are all reported as ignored: a write takes its
+    /// Returns the query of a write, whose parameters are all undeclared: a write takes its
     /// fields only from the body.
     pub fn disabled(self) -> Self {
         Self {
@@ -62,11 +68,6 @@ impl QueryParams {
     /// Returns the first value of a parameter, unless it is empty.
     pub fn get(&self, field: &Field) -> Option<&str> {
         self.first(field.name).filter(|value| !value.is_empty())
-    }
-
-    /// Returns whether the query has a parameter, even if it is that of a write.
-    pub fn has(&self, name: &str) -> bool {
-        self.pairs.iter().any(|(sent, _)| sent == name)
     }
 
     /// Returns whether a boolean parameter is present and true.
@@ -109,10 +110,43 @@ impl QueryParams {
             if is_declared && !self.is_disabled && !used.contains(&name) {
                 used.push(name)
             } else {
-                ignored.push((name.as_str(), Value::from(value.as_str()).to_string()))
+                ignored.push((name.as_str(), self.json_value(name, value)))
             }
         }
         ignored
+    }
+
+    /// Returns a value as JSON text. A query has no types, so zero and false are told by their text.
+    fn json_value(&self, name: &str, value: &str) -> String {
+        match value {
+            "" if self.flags.iter().any(|flag| flag == name) => true.to_string(),
+            "0" | "false" => value.to_owned(),
+            _ => Value::from(value).to_string(),
+        }
+    }
+
+    /// Checks the query of a request that changes state.
+    ///
+    /// # Errors
+    /// A parameter is unknown, and neither empty nor zero.
+    pub fn reject_unknown(
+        &self,
+        declared: &[Field],
+        unsupported: &[Unsupported],
+    ) -> Result<(), Error> {
+        let unused = self.undeclared(declared);
+        let unused = unused.iter().map(|(name, value)| (*name, value.as_str()));
+        if !self.is_disabled {
+            return Ok(reject_unknown(
+                "query parameter",
+                declared,
+                unsupported,
+                unused,
+            )?);
+        }
+        reject_unknown("query parameter", &[], unsupported, unused).map_err(|error| {
+            Error::invalid_argument(format!("{error}; a write takes its fields from the body"))
+        })
     }
 
     /// Returns the parameters of a read as a JSON object, or nothing if there are none.
@@ -193,6 +227,18 @@ mod tests {
             on_write.starts_with(r#"[("limit", "\"1\""), "#),
             "{on_write}"
         );
+    }
+
+    #[test]
+    fn a_write_accepts_only_empty_and_zero_parameters() {
+        let outcome = |text| query(text).disabled().reject_unknown(LIST_WINDOW, &[]);
+        assert!(outcome("a=&b=0&c=false&list=false").is_ok());
+        for text in ["limit=1", "limit=true", "limit", "limit=0&limit=1"] {
+            assert_eq!(
+                outcome(text).err().unwrap().message,
+                "unknown query parameter: limit; a write takes its fields from the body"
+            );
+        }
     }
 
     #[test]

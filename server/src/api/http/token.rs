@@ -1,7 +1,7 @@
 //! HTTP routes of `TokenService`: `auth/token/…`.
 
 use serde_json::{Value, json};
-use tenure_backends::fields::Field;
+use tenure_backends::{fields::Field, unsupported::Unsupported};
 use tenure_core::types::limits::PAGE_ROWS_MAX;
 use tenure_proto::v1;
 
@@ -16,6 +16,7 @@ use super::{
     token_fields::{
         ACCESSOR, CHILD_NAMESPACES, DRY_RUN, ENTITY, INCREMENT, PAGE_TOKEN, TOKEN, create,
     },
+    unsupported,
 };
 use crate::error::Error;
 
@@ -29,6 +30,7 @@ impl HttpCall for v1::CreateTokenRequest {
         write(CREATE_WITH_ROLE).with_help("Creates a token with the settings of a role."),
     ];
     const FIELDS: &'static [Field] = create::ALL;
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::CREATE_TOKEN;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let role = match input.pattern {
@@ -164,6 +166,7 @@ impl HttpCall for v1::LookupSelfRequest {
         read("/v1/auth/token/lookup-self"),
         write("/v1/auth/token/lookup-self"),
     ];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::OWN_TOKEN;
 
     fn from_http(_input: &mut Input) -> Result<Self, Error> {
         Ok(Self {})
@@ -207,6 +210,7 @@ impl HttpCall for v1::RenewTokenRequest {
 impl HttpCall for v1::RenewSelfRequest {
     const ROUTES: &'static [Route] = &[write("/v1/auth/token/renew-self")];
     const FIELDS: &'static [Field] = &[INCREMENT];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::OWN_TOKEN;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let increment = input.fields.duration(&INCREMENT)?;

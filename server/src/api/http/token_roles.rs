@@ -41,6 +41,7 @@ pub(super) fn texts(fields: &Fields, field: &Field) -> Result<Option<v1::Texts>,
 impl HttpCall for v1::WriteTokenRoleRequest {
     const ROUTES: &'static [Route] = &[write(ROLE)];
     const FIELDS: &'static [Field] = role::ALL;
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::TOKEN_ROLE;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let fields = &input.fields;

@@ -11,7 +11,51 @@ const PLUGIN_VERSION: Unsupported =
 const QUOTA_ROLE: Unsupported =
     Unsupported::rejected(&["role"], "quotas apply to a path, not to a login role");
 
+/// Mount settings that have no use here, as a tune request and as a mount's `config` name them.
+const UNUSED_SETTINGS: Unsupported = Unsupported::ignored(&[
+    "allowed_managed_keys",
+    "delegated_auth_accessors",
+    "identity_token_key",
+    "override_pinned_version",
+    "trim_request_trailing_slashes",
+    "config.allowed_managed_keys",
+    "config.delegated_auth_accessors",
+    "config.identity_token_key",
+    "config.override_pinned_version",
+    "config.trim_request_trailing_slashes",
+])
+.with_default("false");
+/// A read returns the name that is in its path.
+const NAME: Unsupported = Unsupported::ignored(&["name"]);
+
+pub const CREATE_TOKEN: &[Unsupported] = &[
+    // The CLI's flag has this name. Without `policies`, a token gets all those of its parent.
+    Unsupported::always_rejected(&["policy"], "the field is called policies"),
+];
+/// Vault's clients can send the token that authenticates the request in its body too.
+pub const OWN_TOKEN: &[Unsupported] = &[Unsupported::ignored(&["token"])];
+pub const TOKEN_ROLE: &[Unsupported] = &[
+    NAME,
+    Unsupported::rejected(&["token_policies"], "use allowed_policies"),
+    Unsupported::rejected(
+        &["token_ttl", "token_max_ttl"],
+        "use token_explicit_max_ttl",
+    )
+    .with_default("0"),
+    Unsupported::rejected(
+        &["alias_metadata"],
+        "a token role creates no alias metadata",
+    ),
+];
 pub const MOUNT: &[Unsupported] = &[
+    UNUSED_SETTINGS,
+    Unsupported::ignored(&[
+        "accessor",
+        "deprecation_status",
+        "running_plugin_version",
+        "running_sha256",
+        "uuid",
+    ]),
     PLUGIN_VERSION,
     Unsupported::rejected(
         &["config.user_lockout_config"],
@@ -24,12 +68,21 @@ pub const MOUNT: &[Unsupported] = &[
     Unsupported::ignored(&["force_no_cache", "listing_visibility"]).with_default("false"),
 ];
 pub const TUNE: &[Unsupported] = &[
+    // A read returns the members of `user_lockout_config` under these names.
+    Unsupported::ignored(&[
+        "user_lockout_counter_reset_duration",
+        "user_lockout_disable",
+        "user_lockout_duration",
+        "user_lockout_threshold",
+    ]),
+    UNUSED_SETTINGS,
     PLUGIN_VERSION,
     // Vault's clients send `force_no_cache` with every tune request, and Vault ignores it there
     // too.
     Unsupported::ignored(&["force_no_cache", "plugin_name"]).with_default("false"),
 ];
 pub const TUNE_TOKENS: &[Unsupported] = &[
+    UNUSED_SETTINGS,
     PLUGIN_VERSION,
     Unsupported::rejected(&["token_type"], "set token_type on a token role instead")
         .with_default("default-service"),
@@ -46,10 +99,12 @@ pub const TUNE_TOKENS: &[Unsupported] = &[
         "passthrough_request_headers",
         "plugin_name",
         "seal_wrap",
+        "user_lockout_config",
     ])
     .with_default("false"),
 ];
 pub const POLICY: &[Unsupported] = &[
+    NAME,
     Unsupported::rejected(&["ttl"], "policies do not expire").with_default("0"),
     Unsupported::rejected(&["expiration"], "policies do not expire"),
     Unsupported::rejected(&["cas"], "policies have no versions to check"),
@@ -76,7 +131,8 @@ pub const RATE_LIMIT: &[Unsupported] = &[
     )
     .with_default("0"),
 ];
-pub const LEASE_COUNT_QUOTA: &[Unsupported] = &[QUOTA_ROLE];
+pub const LEASE_COUNT_QUOTA: &[Unsupported] =
+    &[QUOTA_ROLE, Unsupported::ignored(&["counter", "counting"])];
 pub const QUOTA_CONFIG: &[Unsupported] = &[
     Unsupported::rejected(
         &["enable_rate_limit_audit_logging"],

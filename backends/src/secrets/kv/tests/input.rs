@@ -129,7 +129,26 @@ fn a_patch_accepts_exactly_the_results_that_a_write_accepts() {
 #[test]
 fn unknown_fields_are_named_without_their_values() {
     let mut cluster = TestCluster::with_kv(4, 2);
-    let text = br#"{"data":{},"options":{"cass":0},"dada":"secret"}"#;
+    for (body, expected) in [
+        (
+            json!({"data": {}, "dada": "secret"}),
+            "unknown field: dada (did you mean data?)",
+        ),
+        (
+            json!({"data": {}, "options": {"cass": 1}}),
+            "unknown option: cass (did you mean cas?)",
+        ),
+        (
+            json!({"data": {}, "cas": 1}),
+            "cas: not supported: set it inside options",
+        ),
+    ] {
+        assert_eq!(
+            cluster.write("kv/data/a", body).unwrap_err().message,
+            expected
+        );
+    }
+    let text = br#"{"data":{},"options":{"cass":0},"cas":0,"dada":""}"#;
     let reply = cluster
         .request("kv/data/a", TestRequest::Write(text))
         .unwrap();

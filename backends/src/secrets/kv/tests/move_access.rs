@@ -165,7 +165,7 @@ fn a_misspelled_dry_run_moves_nothing() {
     let body = json!({"destination": "new", "dry-run": true});
     let error = cluster.write("kv/move/old", body).unwrap_err().to_string();
 
-    assert!(error.contains("spelling of dry_run"), "{error}");
+    assert!(error.contains("did you mean dry_run?"), "{error}");
     cluster.read("kv/data/old").unwrap();
 }
 

@@ -19,6 +19,7 @@ use crate::{
     framework::{coercion::is_negative, patch::check_patched},
     json,
     request::{Request, Scope},
+    unknown::reject_unknown,
     unsupported,
 };
 
@@ -116,6 +117,7 @@ fn add_version(
 ) -> Result<Reply, RequestError> {
     let view = request.context.view;
     let now = request.context.now;
+    let warning = check_options(request)?;
     let config = stored_config(request)?;
     match cas(request)? {
         Some(cas) if cas != secret.record.current => return Err(CAS_MISMATCH_ERROR),
@@ -159,16 +161,22 @@ fn add_version(
         .txn
         .insert::<KvVersions>(barrier, &key, &data, request.random)?;
 
-    let options = request.object(&OPTIONS)?.and_then(json::inner_object);
-    let ignored: Vec<_> = options
-        .into_iter()
-        .flat_map(|options| options.into_keys())
-        .filter(|name| name != CAS.name)
-        .collect();
     Ok(Reply {
-        warnings: Vec::from_iter(unsupported::warning("options", &ignored)),
+        warnings: Vec::from_iter(warning),
         ..Reply::json(response)
     })
+}
+
+/// Rejects unknown options, and returns a warning that names those which are empty or zero.
+fn check_options(request: &Request<'_>) -> Result<Option<String>, RequestError> {
+    let options = request.object(&OPTIONS)?.and_then(json::inner_object);
+    let unused = options.iter().flatten();
+    let unused = unused.map(|(name, value)| (&**name, *value));
+    let unused = unused.filter(|(name, _)| *name != CAS.name);
+    reject_unknown("option", &[CAS], &[], unused.clone())?;
+
+    let names: Vec<_> = unused.map(|(name, _)| name).collect();
+    Ok(unsupported::warning("options", &names))
 }
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {

@@ -94,6 +94,7 @@ const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         fields: &[DATA, OPTIONS, VERSION],
         exists: Some(exists),
+        unsupported: UNSUPPORTED_IN_DATA,
         ..Endpoint::new(
             Verb::Write,
             "data/{path...}",
@@ -103,6 +104,7 @@ const ENDPOINTS: &[Endpoint] = &[
     },
     Endpoint {
         fields: &[DATA, OPTIONS],
+        unsupported: UNSUPPORTED_IN_DATA,
         ..Endpoint::new(
             Verb::Patch,
             "data/{path...}",
@@ -155,7 +157,6 @@ const ENDPOINTS: &[Endpoint] = &[
     },
     Endpoint {
         fields: &[DESTINATION, DRY_RUN],
-        unsupported: &[MISSPELLED_DRY_RUN],
         ..Endpoint::new(
             Verb::Write,
             "move/{path...}",
@@ -172,6 +173,7 @@ const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         fields: METADATA,
         exists: Some(exists),
+        unsupported: UNSUPPORTED_IN_METADATA,
         ..Endpoint::new(
             Verb::Write,
             "metadata/{path...}",
@@ -182,6 +184,7 @@ const ENDPOINTS: &[Endpoint] = &[
     },
     Endpoint {
         fields: METADATA,
+        unsupported: UNSUPPORTED_IN_METADATA,
         ..Endpoint::new(
             Verb::Patch,
             "metadata/{path...}",
@@ -243,10 +246,24 @@ const DEPTH: Field = Field::new(
 const VERSIONS: Field = Field::new("versions", Numbers, "Version numbers.").required();
 const DESTINATION: Field =
     Field::new("destination", Text, "New name, relative to the mount.").required();
-const MISSPELLED_DRY_RUN: Unsupported = Unsupported::rejected(
-    &["dry-run", "dryrun", "dryRun", "DryRun"],
-    "this spelling of dry_run",
-);
+const UNSUPPORTED_IN_DATA: &[Unsupported] = &[
+    // Terraform sends it here.
+    Unsupported::rejected(&["cas"], "set it inside options").with_default("0"),
+    Unsupported::ignored(&["metadata", "version"]),
+];
+const UNSUPPORTED_IN_METADATA: &[Unsupported] = &[
+    Unsupported::ignored(&[
+        "created_time",
+        "current_metadata_version",
+        "current_version",
+        "last_updated_by",
+        "oldest_version",
+        "updated_time",
+        "versions",
+    ]),
+    // Vault lists the parameters of a list for writes too.
+    Unsupported::ignored(&["after", "exclude_deleted", "limit"]),
+];
 const DRY_RUN: Field = Field::new("dry_run", Bool, "Whether to only check the move.");
 const MAX_VERSIONS: Field = Field::new(
     "max_versions",

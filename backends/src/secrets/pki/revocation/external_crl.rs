@@ -21,6 +21,7 @@ use crate::{
         serial::Serial,
         store::{Config, Issuer},
     },
+    unknown::reject_unknown,
     x509::crl::Crl,
 };
 
@@ -56,6 +57,17 @@ const EXTENSIONS: Field = Field::new(
     FieldKind::Objects,
     "Further extensions of the CRL, each with `id`, `critical` and `value` in base64.",
 );
+
+const ENTRY_MEMBERS: &[Field] = &[
+    Field::new("serial_number", FieldKind::Text, ""),
+    Field::new("revocation_time", FieldKind::Text, ""),
+    EXTENSIONS,
+];
+const EXTENSION_MEMBERS: &[Field] = &[
+    Field::new("id", FieldKind::Text, ""),
+    Field::new("critical", FieldKind::Bool, ""),
+    Field::new("value", FieldKind::Text, ""),
+];
 
 /// The extensions that the signer adds.
 const RESERVED: [ObjectIdentifier; 3] = [
@@ -214,12 +226,36 @@ fn encode_entry(object: &str) -> Result<(Serial, Vec<u8>), &'static str> {
     Ok((serial, der))
 }
 
+/// Rejects unknown members of entries or extensions, and of the extensions within them.
+fn check_members(objects: &[&str], members: &[Field]) -> Result<(), RequestError> {
+    for object in objects
+        .iter()
+        .filter_map(|object| text::inner_object(object))
+    {
+        let sent = object.iter().map(|(name, value)| (&**name, *value));
+        let unused = sent.filter(|(name, _)| !members.iter().any(|field| field.has_name(name)));
+        reject_unknown("field", members, &[], unused)?;
+
+        if let Some(extensions) = object
+            .get(EXTENSIONS.name)
+            .and_then(|list| text::items(list))
+        {
+            check_members(&extensions, EXTENSION_MEMBERS)?;
+        }
+    }
+    Ok(())
+}
+
 fn sign_list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let issuer = issuer(request)?;
+    let revoked = request.objects(&REVOKED_CERTS)?.unwrap_or_default();
+    let extensions = request.objects(&EXTENSIONS)?.unwrap_or_default();
+    check_members(&revoked, ENTRY_MEMBERS)?;
+    check_members(&extensions, EXTENSION_MEMBERS)?;
 
     let mut serials = BTreeSet::new();
     let mut entries = Vec::new();
-    for object in request.objects(&REVOKED_CERTS)?.unwrap_or_default() {
+    for object in revoked {
         let number = entries.len() + 1;
         let invalid = |problem: &str| {
             RequestError::argument(REVOKED_CERTS.name, format!("entry {number}: {problem}"))
@@ -231,7 +267,7 @@ fn sign_list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         entries.push(der);
     }
 
-    let extensions = encode_extensions(&request.objects(&EXTENSIONS)?.unwrap_or_default());
+    let extensions = encode_extensions(&extensions);
     let problem = "each needs a distinct id that is not reserved, and a value in base64";
     let extensions = extensions.ok_or_else(|| RequestError::argument(EXTENSIONS.name, problem))?;
 

@@ -24,7 +24,7 @@ const INTRODUCTION: &str = "\
 
 Generated from the route table by `make docs`. Paths are relative to `/v1/`, and every POST is also
 accepted as a PUT. A POST takes its fields from the body, and other methods take them from the query.
-Fields that are not listed are ignored with a warning that names them.
+A field that is not listed fails a write, unless it is empty, zero or harmless to ignore.
 [Field values](field-values.md) explains how values are parsed.
 ";
 
@@ -124,6 +124,7 @@ fn section(route: &EndpointDescription) -> Section {
         let default = field
             .default
             .map(|value| format!(" (`{value}` is accepted)"));
+        let default = default.or(field.rejects_empty.then(|| " (even if empty)".to_owned()));
         let names = field.names.join("`, `");
         let default = default.unwrap_or_default();
         rejected.push(format!("- `{names}`{default}: {reason}."));

@@ -15,6 +15,10 @@ pub(super) fn parse(
     let mut input = Input {
         declared: &entry.fields,
         unsupported: entry.route.unsupported,
+        changes_state: matches!(
+            entry.route.operation,
+            Operation::Write | Operation::Patch | Operation::Delete
+        ),
         ..input
     };
     let message = match (entry.handler, entry.route.pattern) {

@@ -251,6 +251,13 @@ fn supplied_entries_are_signed_and_combined() {
     assert_eq!(Crl::decode(&der_of(&signed)).number, 7);
     let repeated = cluster.write(path, json!({"revoked_certs": [entry, entry]}));
     assert!(error_of(repeated).starts_with("revoked_certs: entry 2"));
+    let mut misspelled = entry.clone();
+    misspelled["extensions"][0]["critcal"] = true.into();
+    let misspelled = cluster.write(path, json!({"revoked_certs": [misspelled]}));
+    assert_eq!(
+        error_of(misspelled),
+        "unknown field: critcal (did you mean critical?)"
+    );
 
     let own = cluster.read("pki/issuer/a/crl").unwrap()["crl"].take();
     let request = json!({"crl_number": 8, "delta_crl_base_number": 7, "crls": [signed, own, own]});
