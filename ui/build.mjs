@@ -2,7 +2,6 @@
 // writing, and `--tests` bundles tests/ into build/tests.mjs.
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 import { build } from "esbuild";
 
@@ -15,7 +14,7 @@ const NOTICES = {
   "@connectrpc/connect-web": "Copyright The Connect Authors",
 };
 
-const root = fileURLToPath(new URL(".", import.meta.url));
+const root = import.meta.dirname;
 process.chdir(root);
 
 function generateStubs() {
@@ -69,7 +68,7 @@ if (process.argv.includes("--tests")) {
     .map((name) => `import "./${name}";`);
   const contents = `${imports.join("")} import { main } from "./harness/runner"; await main();`;
   const options = { bundle: true, platform: "node", format: "esm", packages: "external", sourcemap: "inline" };
-  await build({ stdin: { contents, resolveDir: `${root}tests` }, outfile: "build/tests.mjs", ...options });
+  await build({ stdin: { contents, resolveDir: `${root}/tests` }, outfile: "build/tests.mjs", ...options });
 } else {
   const files = await bundle();
   const gzipped = [...files.values()].reduce((sum, bytes) => sum + gzipSync(bytes).length, 0);

@@ -21,6 +21,9 @@ jobs:
           persist-credentials: false
           # The upgrade suites build earlier releases.
           fetch-depth: 0
+      - uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
+        with:
+          node-version: 26
       - run: make release-check
       - name: Print the end of each failed suite's log
         if: failure()
