@@ -11,7 +11,7 @@
 # Requires BuildKit (Docker's default). This is the slow, fully optimized build of `make dist`;
 # docs/benchmarks.md has its build time. Later builds take RocksDB from the builder's cache.
 
-FROM rust:1.95-trixie AS build
+FROM rust:1.100-trixie AS build
 # Install the packages that .ci/setup and the license notices need in a separate layer.
 RUN apt-get update \
     && apt-get install -y --no-install-recommends g++ make libclang-dev python3 \

@@ -49,7 +49,7 @@ jobs:
           docker run --rm --init --privileged --workdir /src --volume "$PWD:/src"
           --volume "$(dirname "$(dirname "$(command -v node)")"):/opt/node:ro"
           --volume "$RUNNER_TEMP/cache:/root/.cache/tenure" --volume "$RUNNER_TEMP/registry:/usr/local/cargo/registry"
-          --volume "$RUNNER_TEMP/actionlint:/usr/local/bin/actionlint:ro" rust:1.95-bookworm
+          --volume "$RUNNER_TEMP/actionlint:/usr/local/bin/actionlint:ro" rust:1.100-bookworm
           sh -ec 'PATH=/opt/node/bin:$PATH; git config --global safe.directory /src; rustup component add clippy rustfmt;
           chown -R root: /root/.cache/tenure; .ci/setup --tests; .ci/run ${{ matrix.part }}'
       - name: Let the runner save the cache
@@ -63,7 +63,7 @@ jobs:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
-      - run: rustup default 1.95
+      - run: rustup default 1.100
       - name: Crates
         run: .ci/deny advisories
       - uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0

@@ -23,7 +23,7 @@ jobs:
       - name: Check that the tag matches the version
         if: github.event_name == 'push'
         run: deploy/package/version "$GITHUB_REF_NAME"
-      - run: rustup default 1.95
+      - run: rustup default 1.100
       - run: make dist-chart dist-wheel dist-sbom
       - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
         with:
@@ -49,7 +49,7 @@ jobs:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
-      - run: rustup default 1.95
+      - run: rustup default 1.100
       - run: make dist dist-image
       - name: Check that the package installs and runs
         run: .ci/apt-install ./target/dist/tenure_*.deb && tests/dist/run target/dist tarball
@@ -87,7 +87,7 @@ jobs:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
-      - run: rustup default 1.95
+      - run: rustup default 1.100
       - run: make dist-client
       - name: Check that the client runs
         run: target/client/tenure version

@@ -405,7 +405,7 @@ impl Client {
         };
         let _ = self
             .preferred
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, next);
     }
 
     /// Replaces the connection on which `error` occurred, if a new one may reach a better node.

@@ -65,7 +65,7 @@ class CachedTest(unittest.TestCase):
 
     def test_a_program_whose_source_is_gone_cannot_be_run(self):
         programs = {"src/bin/tool.rs": "fn main() {}", "examples/demo.rs": "fn main() {}"}
-        script = "cargo build --offline --bins --examples; find target -name tool -o -name demo | sort"
+        script = "cargo build --offline --bins --examples; find target -maxdepth 3 -name tool -o -name demo | sort"
         expected = "target/debug/examples/demo\ntarget/debug/tool\n"
         self.assertEqual(self.run_in(self.clone("one", programs), script)[0], expected)
         output, errors = self.run_in(self.clone("one", programs), script)

@@ -274,8 +274,8 @@ fn every_peer_rpc_rejects_non_members() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let before = cluster.nodes[0].status().unwrap();
     let cluster_id = parse_cluster_id(&cluster.nodes[0].call("cluster-id").unwrap());
-    for index in 0..3 {
-        let address = cluster.nodes[index].peer;
+    for (index, node) in cluster.nodes.iter().enumerate().take(3) {
+        let address = node.peer;
         let dir = scenario.dir().join(format!("stranger{index}"));
         fs::create_dir_all(&dir).unwrap();
         let codes = runtime.block_on(call_as_non_member(&dir, address, cluster_id));

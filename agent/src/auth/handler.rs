@@ -512,7 +512,7 @@ async fn renew_previous_token(
         mut expires_at,
     }) = previous
     else {
-        return pending().await;
+        pending::<!>().await
     };
 
     loop {

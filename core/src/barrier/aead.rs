@@ -94,7 +94,7 @@ impl AeadKey {
     fn derive(&self, nonce: &[u8; NONCE_BYTES]) -> Result<(LessSafeKey, Nonce), AeadError> {
         let (context, rest) = nonce.split_at(12);
         let mut derived = Zeroizing::new([0; 2 * BLOCK_BYTES]);
-        for (counter, block) in (1u8..).zip(derived.chunks_exact_mut(BLOCK_BYTES)) {
+        for (counter, block) in (1u8..).zip(derived.as_chunks_mut::<BLOCK_BYTES>().0) {
             block[..4].copy_from_slice(&[0, counter, b'X', 0]);
             block[4..].copy_from_slice(context);
             block
@@ -290,7 +290,7 @@ mod tests {
                     let rotated = last.rotate_left((t + 1) * (t + 2) / 2 % 64);
                     last = std::mem::replace(&mut a[x + 5 * y], rotated);
                 }
-                for row in a.chunks_exact_mut(5) {
+                for row in a.as_chunks_mut::<5>().0 {
                     let old: [u64; 5] = std::array::from_fn(|x| row[x]);
                     for x in 0..5 {
                         row[x] = old[x] ^ (!old[(x + 1) % 5] & old[(x + 2) % 5]);

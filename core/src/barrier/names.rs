@@ -158,9 +158,8 @@ impl NameChain {
 
     /// Iterates over the segment hashes, starting at the root.
     pub fn names(&self) -> impl Iterator<Item = NameHash> {
-        self.0
-            .chunks_exact(NameHash::BYTES)
-            .filter_map(NameHash::from_slice)
+        let (hashes, _) = self.0.as_chunks::<{ NameHash::BYTES }>();
+        hashes.iter().filter_map(|hash| NameHash::from_slice(hash))
     }
 
     /// Iterates over the non-empty prefixes, from the shortest to the chain itself.

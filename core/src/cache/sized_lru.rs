@@ -122,7 +122,7 @@ impl<K: Clone + Hash + Eq, V: Clone> SizedLru<K, V> {
     pub fn take_turnover(&self) -> bool {
         let reset = |removed| (removed > self.bytes_max / 4).then_some(0);
         self.removed_bytes
-            .fetch_update(Relaxed, Relaxed, reset)
+            .try_update(Relaxed, Relaxed, reset)
             .is_ok()
     }
 

@@ -322,7 +322,7 @@ pub fn list(
         Some(last) => {
             let rest = (successor(&view.key_of::<Policies>(&last.key)), end);
             let more = !view.scan::<Policies>(rest, 1)?.is_empty();
-            Some(last.key).filter(|_| more)
+            more.then_some(last.key)
         }
     };
 

@@ -290,7 +290,7 @@ pub fn list_roles(
         Some(last) => {
             let rest = (successor(&view.key_of::<TokenRoles>(&last.key)), end);
             let more = !view.scan::<TokenRoles>(rest, 1)?.is_empty();
-            Some(last.key).filter(|_| more)
+            more.then_some(last.key)
         }
     };
     let names = rows.into_iter().map(|row| row.value.name).collect();

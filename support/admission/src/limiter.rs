@@ -312,7 +312,7 @@ impl<K: Clone + Eq + Hash> Slot<K> {
         let in_use = &shared.in_use;
         let fits = |now: usize| now.checked_add(more).filter(|sum| *sum <= capacity);
         if in_use
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, fits)
+            .try_update(Ordering::AcqRel, Ordering::Acquire, fits)
             .is_err()
         {
             return false;

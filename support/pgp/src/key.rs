@@ -6,7 +6,7 @@ use pgp::{
     packet::{PublicKey, PublicSubkey, Signature, SignatureType},
     types::{EncryptionKey, KeyDetails, Tag},
 };
-use rand_core::OsRng;
+use rand::{rand_core::UnwrapErr, rngs::SysRng};
 use zeroize::Zeroizing;
 
 use crate::{PGP_KEY_BYTES_MAX, PGP_SIGNATURES_MAX, PgpError};
@@ -88,12 +88,13 @@ impl PgpKey {
 fn encrypt_to(key: &impl EncryptionKey, plaintext: &[u8]) -> Result<Vec<u8>, PgpError> {
     // This copy is zeroized once the message has been built.
     let plaintext = bytes::Bytes::from_owner(Zeroizing::new(plaintext.to_vec()));
+    let random = &mut UnwrapErr(SysRng);
     let mut message =
-        MessageBuilder::from_bytes("", plaintext).seipd_v1(OsRng, SymmetricKeyAlgorithm::AES256);
+        MessageBuilder::from_bytes("", plaintext).seipd_v1(random, SymmetricKeyAlgorithm::AES256);
     message
-        .encrypt_to_key(OsRng, key)
+        .encrypt_to_key(random, key)
         .map_err(|_| PgpError::Failed)?;
-    message.to_vec(OsRng).map_err(|_| PgpError::Failed)
+    message.to_vec(random).map_err(|_| PgpError::Failed)
 }
 
 fn signature_count(key: &SignedPublicKey) -> usize {
@@ -150,7 +151,8 @@ fn signed_at(signature: &Signature) -> Option<u32> {
 fn is_signature_expired(signature: &Signature, now: u64) -> bool {
     let lifetime = signature
         .signature_expiration_time()
-        .map_or(0, |lifetime| lifetime.as_secs());
+        .and_then(|lifetime| lifetime.as_secs())
+        .unwrap_or(0);
     let expiry = u64::from(signed_at(signature).unwrap_or_default()) + u64::from(lifetime);
     lifetime > 0 && expiry <= now
 }
@@ -163,7 +165,8 @@ fn newest<'a>(signatures: impl Iterator<Item = &'a Signature>) -> Option<&'a Sig
 fn is_key_expired(signature: &Signature, key: &impl KeyDetails, now: u64) -> bool {
     let lifetime = signature
         .key_expiration_time()
-        .map_or(0, |lifetime| lifetime.as_secs());
+        .and_then(|lifetime| lifetime.as_secs())
+        .unwrap_or(0);
     let expiry = u64::from(key.created_at().as_secs()) + u64::from(lifetime);
     lifetime > 0 && expiry <= now
 }

@@ -23,11 +23,10 @@ use std::io;
 /// Returns whether this thread runs a simulation.
 #[inline]
 pub fn is_simulated() -> bool {
-    #[cfg(feature = "simulator")]
-    if simulation::current().is_some() {
-        return true;
+    cfg_select! {
+        feature = "simulator" => simulation::current().is_some(),
+        _ => false,
     }
-    false
 }
 
 /// Fills `bytes` from the cryptographic random number generator.

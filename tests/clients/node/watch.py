@@ -23,6 +23,7 @@ def check(cluster: Cluster) -> None:
         "PATH": f"{cluster.home}:{os.environ['PATH']}",
         "TENURE_ADDR": ",".join(cluster.active_first()),
         "TENURE_CACERT": str(cluster.ca_file),
+        "TENURE_TLS_SERVER_NAME": "tenure.example.com",
     }
     as_root = environment | {"TENURE_TOKEN": cluster.root_token}
     exports = subprocess.check_output([ROOT / "examples/setup.sh"], env=as_root, text=True)

@@ -9,7 +9,7 @@ use pgp::composed::{
 use pgp::crypto::ecc_curve::ECCCurve;
 use pgp::ser::Serialize;
 use pgp::types::KeyDetails;
-use rand_core::OsRng;
+use rand::{rand_core::UnwrapErr, rngs::SysRng};
 use serde_json::{Value, json};
 use tenure_client::Secret;
 use tenure_tests::server_cluster::{Keys, ServerCluster, ServerOptions};
@@ -39,7 +39,7 @@ impl Holder {
             .primary_user_id("holder <holder@example.com>".into())
             .subkeys(vec![subkey?])
             .build();
-        let pair = params?.generate(OsRng)?;
+        let pair = params?.generate(&mut UnwrapErr(SysRng))?;
         let public = pair.to_public_key();
         let mut binary = Vec::new();
         public.to_writer(&mut binary)?;

@@ -48,7 +48,7 @@ impl HttpsStub {
         let failures = Arc::clone(&failures_left);
         let handler = move |head: &str, body: &str| {
             let take_one = |left: usize| left.checked_sub(1);
-            match failures.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one) {
+            match failures.try_update(Ordering::Relaxed, Ordering::Relaxed, take_one) {
                 Ok(_) => ("503 Service Unavailable", Value::Null),
                 Err(_) => handler(head, body),
             }

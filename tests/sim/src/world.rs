@@ -30,7 +30,6 @@ thread_local! {
 
 /// Returns the run's state.
 pub fn world() -> &'static World {
-    #[expect(clippy::expect_used, reason = "only a bug calls it before `create`")]
     try_world().expect("this thread runs no simulation")
 }
 

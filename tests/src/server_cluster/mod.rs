@@ -29,14 +29,14 @@ pub use until::{WAIT_TIMEOUT, in_parallel, wait_until};
 pub type Outcome<T> = Result<T, String>;
 
 /// Returns the `tenure` binary under test. Uses `TENURE_TEST_BINARY` if it is set, and otherwise
-/// looks next to the current executable and one directory above it.
+/// looks in the profile's directory, where Cargo puts a test at `build/PACKAGE/HASH/out/`.
 pub fn tenure_binary() -> Outcome<PathBuf> {
     if let Some(path) = std::env::var_os("TENURE_TEST_BINARY") {
         return Ok(path.into());
     }
     let executable = std::env::current_exe()
         .map_err(|error| format!("failed to locate the current executable: {error}"))?;
-    let directories = executable.ancestors().skip(1).take(2);
+    let directories = executable.ancestors().skip(1).take(5);
     let found = directories
         .map(|directory| directory.join("tenure"))
         .find(|path| path.is_file());

@@ -9,7 +9,7 @@ use aws_lc_rs::{
         Pkcs1PrivateDecryptingKey, PrivateDecryptingKey, PublicEncryptingKey,
     },
 };
-use chacha20::{cipher::consts::U10, hchacha};
+use chacha20::{R20, hchacha};
 use tenure_core::cache::PrivateKeyCache;
 use zeroize::Zeroizing;
 
@@ -112,7 +112,7 @@ fn aead_inputs(
     }
     let key: &[u8; 32] = key.expose().first_chunk()?;
     let (head, tail) = nonce.split_first_chunk::<16>()?;
-    let subkey = Zeroizing::new(<[u8; 32]>::from(hchacha::<U10>(key.into(), head.into())));
+    let subkey = Zeroizing::new(<[u8; 32]>::from(hchacha::<R20>(key.into(), head.into())));
     let nonce = Nonce::try_assume_unique_for_key(&[&[0; 4], tail].concat()).ok()?;
     Some((aead_key(subkey.as_slice())?, nonce))
 }

@@ -1,7 +1,7 @@
 //! Hash algorithms and their API names.
 
 use aws_lc_rs::{digest, hmac as aws_hmac};
-use hmac::{Hmac, Mac, digest::KeyInit};
+use hmac::{Mac, SimpleHmac, digest::KeyInit};
 use sha3::{Digest, Sha3_224, Sha3_256, Sha3_384, Sha3_512};
 use tenure_core::request_error::RequestError;
 
@@ -93,10 +93,10 @@ impl Hash {
             Self::Sha256 => aws_hmac::HMAC_SHA256,
             Self::Sha384 => aws_hmac::HMAC_SHA384,
             Self::Sha512 => aws_hmac::HMAC_SHA512,
-            Self::Sha3With224 => return mac::<Hmac<Sha3_224>>(key, bytes),
-            Self::Sha3With256 => return mac::<Hmac<Sha3_256>>(key, bytes),
-            Self::Sha3With384 => return mac::<Hmac<Sha3_384>>(key, bytes),
-            Self::Sha3With512 => return mac::<Hmac<Sha3_512>>(key, bytes),
+            Self::Sha3With224 => return mac::<SimpleHmac<Sha3_224>>(key, bytes),
+            Self::Sha3With256 => return mac::<SimpleHmac<Sha3_256>>(key, bytes),
+            Self::Sha3With384 => return mac::<SimpleHmac<Sha3_384>>(key, bytes),
+            Self::Sha3With512 => return mac::<SimpleHmac<Sha3_512>>(key, bytes),
             Self::None => return None,
         };
         let tag = aws_hmac::sign(&aws_hmac::Key::new(algorithm, key), bytes);

@@ -443,7 +443,7 @@ impl Model {
         match created {
             Ok(created) => {
                 assert_eq!(expected, "OK");
-                let parent = Some(node).filter(|_| !no_parent);
+                let parent = (!no_parent).then_some(node);
                 let child = self.push(created.id, parent, created.info.expiry);
                 // A parent with `sudo` does not pass its bound CIDRs on to the child.
                 (child.default_only, child.cidr_bound) =

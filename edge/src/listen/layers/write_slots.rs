@@ -55,7 +55,7 @@ impl WriteSlots {
             WriteShare::Operator => usize::MAX,
         };
         let add = |writes| (writes < writes_max).then_some(writes + 1);
-        self.writes.fetch_update(Relaxed, Relaxed, add).is_ok()
+        self.writes.try_update(Relaxed, Relaxed, add).is_ok()
     }
 }
 

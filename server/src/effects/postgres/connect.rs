@@ -281,8 +281,7 @@ impl Connector<'_> {
 
         config.ssl_mode(SslMode::Require);
         let mut tls = MakeRustlsConnect::new(tls);
-        let tls = MakeTlsConnect::<Stream>::make_tls_connect(&mut tls, name)
-            .map_err(|error| error.to_string())?;
+        let Ok(tls) = MakeTlsConnect::<Stream>::make_tls_connect(&mut tls, name);
         let (client, connection) = config.connect_raw(stream, tls).await.map_err(login_error)?;
         let task = tokio::spawn(async move { drop(connection.await) });
         Ok(Session::new(client, task))

@@ -9,7 +9,7 @@ fn frames() -> Vec<Bytes> {
         .map(|(n, length)| {
             let bytes = (0..*length).map(|at| (at * 31 + n + at / 251) as u8);
             // The first byte must differ from the gzip magic number.
-            [b'T'].into_iter().chain(bytes).collect()
+            std::iter::once(b'T').chain(bytes).collect()
         })
         .collect()
 }

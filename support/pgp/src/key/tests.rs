@@ -10,7 +10,7 @@ use pgp::{
     ser::Serialize,
     types::KeyDetails,
 };
-use rand_core::OsRng;
+use rand::{rand_core::UnwrapErr, rngs::SysRng};
 
 use super::*;
 
@@ -38,7 +38,11 @@ fn generate_pair(key_type: KeyType) -> SignedSecretKey {
         .can_encrypt(EncryptionCaps::None)
         .primary_user_id("holder <holder@example.com>".into())
         .subkeys(vec![subkey.build().unwrap()]);
-    params.build().unwrap().generate(OsRng).unwrap()
+    params
+        .build()
+        .unwrap()
+        .generate(&mut UnwrapErr(SysRng))
+        .unwrap()
 }
 
 fn decrypt(pair: &SignedSecretKey, message: &[u8]) -> Vec<u8> {

@@ -27,7 +27,7 @@ pub async fn request_bytes(node: &mut Node, limit: usize) -> TestResult {
     };
     // Random bytes keep their size in gzip, and zeros shrink to almost nothing.
     let mut random = vec![0; SIZE];
-    rand_core::RngCore::fill_bytes(&mut rand_core::OsRng, &mut random);
+    rand::TryRng::try_fill_bytes(&mut rand::rngs::SysRng, &mut random).unwrap();
     let (stalled, large) = (lookup(random).incomplete(), lookup(vec![0; SIZE]));
     for protocol in Protocol::ALL {
         let (source, before) = (node.new_address(), node.metric(SHED).await?);

@@ -79,7 +79,7 @@ pub const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (DOCKERFILE, "[\"/usr/local/bin/tenure\"]", "[\"/usr/bin/tenure\"]", "entry point"),
     (DOCKERFILE, "-config=", "-config=/", "CMD of the image"),
     (DOCKERFILE, "FROM scratch", "FROM debian", "cannot build on debian"),
-    (DOCKERFILE, "rust:1.95", "rust:1.80", "is not Rust"),
+    (DOCKERFILE, "rust:1.100", "rust:1.80", "is not Rust"),
     (DOCKERFILE, "make libclang-dev", "make", "packages of the image"),
     (".dockerignore", "target\n", "target\nraft\n", "leaves out raft"),
     (GUIDE, "operator unseal", "operator unsael", "unsael"),

@@ -238,12 +238,12 @@ impl Pods {
     /// Waits until every port in the manifests has a listener, and checks the metrics port.
     pub async fn check_ports(&mut self) -> TestResult {
         let ports = array_at(self.manifests.container(), "/ports").to_vec();
-        for index in 0..self.len() {
+        for (index, process) in self.processes.iter_mut().enumerate() {
             for port in &ports {
                 let socket_address =
                     SocketAddr::new(pod_ip(index), number_at(port, "/containerPort")? as u16);
                 wait_until(&format!("{socket_address} listens"), WAIT_TIMEOUT, async || {
-                    if let Some(process) = self.processes[index].as_mut()
+                    if let Some(process) = process.as_mut()
                         && let Some(exit) = process.exited()
                     {
                         return Ok(Err(failure!(

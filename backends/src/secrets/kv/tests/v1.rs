@@ -101,7 +101,7 @@ fn a_ttl_key_is_the_lease_duration() {
             .request("kv/a", TestRequest::Read(b""))
             .unwrap()
             .lease_duration;
-        let expected = seconds.map_or(cluster.ttl.default_ttl().as_seconds(), |seconds| seconds);
+        let expected = seconds.unwrap_or(cluster.ttl.default_ttl().as_seconds());
         assert_eq!(duration.unwrap().as_seconds(), expected, "{data}");
     }
 }
