@@ -41,6 +41,13 @@ pub(super) struct Job {
     pub backoff: Backoff,
 }
 
+impl Job {
+    /// Returns whether an earlier rendering is in use, possibly one of an earlier process.
+    pub(super) fn has_output(&self) -> bool {
+        self.has_rendered || matches!(&self.target, Target::File(file) if file.path.exists())
+    }
+}
+
 /// Reads and parses all templates of a configuration.
 pub(super) fn build_jobs(config: &TemplateConfig) -> Result<Vec<Job>, String> {
     let files = config.files.iter().map(|template| {

@@ -152,7 +152,7 @@ impl<U: Upstream> Renderer<U> {
         let mut current_session = sessions.borrow_and_update().clone();
         let mut terminations_open = true;
         loop {
-            self.render_due().await;
+            self.render_due(exit_after_render).await;
             self.start_command();
 
             if let Some(failure) = self.failure.take() {
@@ -252,7 +252,7 @@ impl<U: Upstream> Renderer<U> {
     }
 
     /// Renders the templates that are due, and updates the set of secrets to fetch.
-    async fn render_due(&mut self) {
+    async fn render_due(&mut self, exit_after_render: bool) {
         let now = Instant::now();
         self.align_user_switches(now);
 
@@ -281,7 +281,7 @@ impl<U: Upstream> Renderer<U> {
                 (rendering, certificate_files)
             });
             let Ok((rendering, certificate_files)) = rendering.await else {
-                self.record_failure(job_index, "rendering was aborted");
+                self.record_failure(job_index, "rendering was aborted", true);
                 continue;
             };
 
@@ -296,6 +296,8 @@ impl<U: Upstream> Renderer<U> {
                 tracing::warn!(target: LOG, "{}: {warning}; it is rendered because error_on_missing_key is false", job.name);
             }
 
+            // One incomplete write of a secret must not stop every agent that watches it.
+            let keeps_running = rendering.lacks_value && !exit_after_render && job.has_output();
             let written = match rendering.output {
                 Ok(text) => {
                     self.write_output(job_index, text, rendering.extra_files)
@@ -304,7 +306,7 @@ impl<U: Upstream> Renderer<U> {
                 Err(problem) => Err(problem),
             };
             if let Err(problem) = written {
-                self.record_failure(job_index, &problem);
+                self.record_failure(job_index, &problem, !keeps_running);
             }
         }
 
@@ -349,13 +351,13 @@ impl<U: Upstream> Renderer<U> {
             .set_tracked_queries(&wanted.collect(), Instant::now());
     }
 
-    fn record_failure(&mut self, job_index: usize, problem: &str) {
+    fn record_failure(&mut self, job_index: usize, problem: &str, may_exit: bool) {
         let Some(job) = self.jobs.get_mut(job_index) else {
             return;
         };
         job.next_render_at = Some(Instant::now() + job.backoff.next_delay());
         tracing::error!(target: LOG, "{}: {problem}", job.name);
-        if self.store.settings.exit_on_failure && job.fatal {
+        if may_exit && self.store.settings.exit_on_failure && job.fatal {
             self.failure = Some(format!("{}: {problem}", job.name));
         }
     }

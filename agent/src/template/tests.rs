@@ -342,6 +342,41 @@ async fn exit_on_retry_failure_stops_the_agent() {
     assert_eq!(agent.shut_down().await.unwrap(), RenderExit::Stopped);
 }
 
+#[tokio::test]
+async fn a_missing_key_stops_only_an_agent_without_a_working_file() {
+    let config = r#"
+        template_config {
+          exit_on_retry_failure = true
+          static_secret_render_interval = "1s"
+        }
+        template {
+          contents = "{{ with secret \"secret/data/a\" }}{{ .Data.data.value }}{{ end }}"
+          destination = "@/value"
+        }
+        template {
+          contents = "{{ with secret \"secret/data/a\" }}{{ .Data.data | toJSON }}{{ end }}"
+          destination = "@/all"
+        }"#;
+    let fake = FakeUpstream::default();
+    fake.set_kv("secret/data/a", "one");
+    let agent = Agent::start(&fake, false, config);
+    agent.wait_for_content("value", "one").await;
+
+    fake.set("secret/data/a", json!({"data": {"data": {"other": 1}}}));
+    agent.wait_for_content("all", r#"{"other":1}"#).await;
+    assert_eq!(agent.file_content("value"), "one");
+    let error = Agent::start(&fake, false, config)
+        .task
+        .await
+        .unwrap()
+        .unwrap_err();
+    assert!(error.to_string().contains("is missing"), "{error}");
+
+    fake.set_kv("secret/data/a", "two");
+    agent.wait_for_content("value", "two").await;
+    assert_eq!(agent.shut_down().await.unwrap(), RenderExit::Stopped);
+}
+
 /// Starts an agent whose template reads a missing secret.
 fn start_with_retries(fake: &FakeUpstream, num_retries: i64, exits: bool) -> Agent {
     let dir = tempfile::tempdir().unwrap();

@@ -67,6 +67,8 @@ pub struct Rendering {
     pub queries: BTreeSet<Query>,
     /// The first missing value that the output contains, if [`MissingKeys::Printable`] allows that.
     pub warning: Option<String>,
+    /// Whether the template failed only because it would print a missing value.
+    pub lacks_value: bool,
 }
 
 impl Program {
@@ -129,12 +131,14 @@ impl Program {
 
         // The template has run to its end, so the leases of all its secrets are still renewed.
         let mut warning = None;
+        let mut lacks_value = false;
         if let (Ok(_), Some((line, absence))) = (&output, pass.printed_absence.take()) {
             if self.options.missing_keys == MissingKeys::Printable {
                 warning = Some(located(line, absence.to_string()));
             } else {
                 let advice = "if it is optional, test for it with if, or use sprig_default";
                 output = Err(located(line, format!("{absence}; {advice}")));
+                lacks_value = true;
             }
         }
 
@@ -143,6 +147,7 @@ impl Program {
             extra_files: pass.extra_files.take(),
             queries: pass.queries.take().into_keys().collect(),
             warning,
+            lacks_value,
         }
     }
 

@@ -218,6 +218,7 @@ fn printing_a_missing_key_is_an_error_that_names_it() {
         "{{ .nope | sprig_quote }}",
         "{{ .nope | sprig_int }}",
         "{{ .nope | join \",\" }}",
+        "{{ .nope | sprig_uniq | sprig_toStrings | sprig_sortAlpha | join \",\" }}",
         "{{ with printf \"a:%s\" .nope }}{{ . }}{{ end }}",
         "{{ sprig_dict \"password\" .nope | toYAML }}",
         "{{ sprig_list .nope }}",

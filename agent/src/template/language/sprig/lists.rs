@@ -77,6 +77,9 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         (1, 1),
         "Removes duplicate elements.",
         |_, args| {
+            if let nil @ Value::Nil(_) = args.value(0) {
+                return Ok(nil.clone());
+            }
             let mut unique: Vec<Value> = Vec::new();
             for item in args.list(0)? {
                 if !unique.contains(item) {
@@ -156,13 +159,19 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         "sprig_toStrings",
         (1, 1),
         "Converts each element to a string.",
-        |_, args| list(element_strings(args.value(0)).into_iter().map(Value::from)),
+        |_, args| match args.value(0) {
+            nil @ Value::Nil(_) => Ok(nil.clone()),
+            value => list(element_strings(value).into_iter().map(Value::from)),
+        },
     ),
     function(
         "sprig_sortAlpha",
         (1, 1),
         "Sorts a list alphabetically.",
         |_, args| {
+            if let nil @ Value::Nil(_) = args.value(0) {
+                return Ok(nil.clone());
+            }
             let mut texts = element_strings(args.value(0));
             texts.sort();
             list(texts.into_iter().map(Value::from))
