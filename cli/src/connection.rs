@@ -170,7 +170,7 @@ impl TlsSettings {
     }
 }
 
-/// Returns the content of all files under `directory`. Links to directories are not followed.
+/// Returns the certificates of all files under `directory`. Links to directories are not followed.
 fn concatenate_files(directory: &Path) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
 
@@ -180,8 +180,9 @@ fn concatenate_files(directory: &Path) -> io::Result<Vec<u8>> {
         if entry.file_type()?.is_dir() {
             content.extend(concatenate_files(&path)?);
         } else if path.is_file() {
-            content.extend(fs::read(&path)?);
-            content.push(b'\n');
+            let entry = tenure_pem::directory_entry(&fs::read(&path)?);
+            let named = |error| io::Error::other(format!("{}: {error}", path.display()));
+            content.extend(entry.map_err(named)?.bytes());
         }
     }
 

@@ -302,7 +302,9 @@ impl ClusterConfig {
                 let path = entry.map_err(unreadable)?.path();
                 if path.is_file() {
                     ca_bundle.push(b'\n');
-                    ca_bundle.extend(read(&path)?);
+                    let entry = tenure_pem::directory_entry(&read(&path)?);
+                    let entry = entry.map_err(|error| format!("{}: {error}", path.display()))?;
+                    ca_bundle.extend(entry.bytes());
                 }
             }
         }

@@ -3,7 +3,6 @@ package tenure
 import (
 	"bytes"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -151,9 +150,8 @@ func (s *settings) tlsConfig() (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("tenure: the CA file %s contains no PEM certificate", s.caFile)
+		if config.RootCAs, err = certificatePool(pem); err != nil {
+			return nil, fmt.Errorf("tenure: the CA file %s %w", s.caFile, err)
 		}
 	}
 	if s.certFile == "" && s.keyFile == "" {

@@ -1,6 +1,7 @@
 package tenure
 
 import (
+	"crypto/x509"
 	"encoding/asn1"
 	"encoding/pem"
 	"errors"
@@ -27,6 +28,9 @@ func normalizePEM(content []byte) ([]byte, error) {
 
 	count := 0
 	for block, rest := pem.Decode(normalized); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == "TRUSTED CERTIFICATE" || block.Type == "X509 CERTIFICATE" {
+			return nil, fmt.Errorf("a PEM block is a %s; convert it with openssl x509", block.Type)
+		}
 		if block.Type != "CERTIFICATE" {
 			continue
 		}
@@ -40,6 +44,26 @@ func normalizePEM(content []byte) ([]byte, error) {
 		return nil, errors.New("a PEM certificate is damaged or incomplete")
 	}
 	return normalized, nil
+}
+
+// certificatePool returns a pool of every certificate in the result of normalizePEM.
+func certificatePool(content []byte) (*x509.CertPool, error) {
+	pool, count := x509.NewCertPool(), 0
+	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" {
+			continue
+		}
+		count++
+		certificate, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, fmt.Errorf("has a malformed PEM certificate (number %d): %w", count, err)
+		}
+		pool.AddCert(certificate)
+	}
+	if count == 0 {
+		return nil, errors.New("contains no PEM certificate")
+	}
+	return pool, nil
 }
 
 // readPEM returns a file of certificates or keys, in a form of which Go's readers skip nothing.

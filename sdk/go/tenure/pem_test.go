@@ -19,6 +19,12 @@ func TestEveryCertificateOfAPEMFileIsUsedOrReported(t *testing.T) {
 			t.Errorf("a certificate with %q for %q was skipped", to, from)
 		}
 	}
+	if _, err := normalizePEM([]byte(valid + strings.ReplaceAll(valid, "CERTIFICATE", "TRUSTED CERTIFICATE"))); err == nil {
+		t.Error("a certificate with trust settings was skipped")
+	}
+	if _, err := certificatePool([]byte(valid)); err == nil || !strings.Contains(err.Error(), "malformed") {
+		t.Errorf("a block that is no certificate was skipped: %v", err)
+	}
 	if _, err := normalizePEM([]byte(valid + strings.ReplaceAll(valid, "CERTIFICATE", "CERTIFICATE REQUEST"))); err != nil {
 		t.Errorf("another kind of block was not ignored: %v", err)
 	}

@@ -11,7 +11,7 @@ mod tls;
 
 pub use self::{
     block::{Block, blocks, decode, encode, encode_file},
-    tls::{CERTIFICATE, certificates, identity, intact_certificates, private_key},
+    tls::{CERTIFICATE, certificates, directory_entry, identity, intact_certificates, private_key},
 };
 
 /// The reason that PEM text cannot be used. A number is a line of the text.

@@ -33,6 +33,18 @@ pub fn intact_certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
         .collect()
 }
 
+/// Returns the certificates of one file in a CA directory as PEM, which may be empty. A system's
+/// directory also has copies with trust settings, which are left out.
+///
+/// # Errors
+/// A certificate is damaged.
+pub fn directory_entry(pem: &[u8]) -> Result<String, Error> {
+    each_certificate(&to_text(pem)?)
+        .filter(|certificate| !matches!(certificate, Err(Error::TrustSettings(_))))
+        .map(|certificate| Ok(encode_file(CERTIFICATE, &certificate?)))
+        .collect()
+}
+
 /// Returns the first private key in `pem`.
 ///
 /// # Errors
@@ -118,6 +130,16 @@ mod tests {
 
     fn certificate() -> String {
         encode(CERTIFICATE, &[&[0x30, 0x81, 200], &[7; 200][..]].concat())
+    }
+
+    #[test]
+    fn a_file_in_a_directory_may_have_other_content_but_no_damage() {
+        let trusted = certificate().replace(CERTIFICATE, TRUSTED_CERTIFICATE);
+        let entry = directory_entry((trusted + &certificate()).as_bytes()).unwrap();
+
+        assert_eq!(certificates(entry.as_bytes()).unwrap().len(), 1);
+        assert_eq!(directory_entry(b"README").unwrap(), "");
+        assert!(directory_entry(&certificate().as_bytes()[1..]).is_err());
     }
 
     #[test]

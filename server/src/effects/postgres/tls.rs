@@ -57,7 +57,7 @@ async fn read_ca_file(_: NodeAccess, path: &Path) -> Result<String, String> {
         let mut pem = String::new();
         let mut limited = file.take(DATABASE_CA_FILE_BYTES_MAX);
         limited.read_to_string(&mut pem).await.ok()?;
-        let has_certificates = !pem.is_empty() && ServerVerifier::new(pem.as_bytes()).is_ok();
+        let has_certificates = !pem.is_empty() && ServerVerifier::from_stored(&pem).is_ok();
         has_certificates.then_some(pem)
     };
     read.await.ok_or_else(|| {
