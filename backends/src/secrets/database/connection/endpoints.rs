@@ -129,7 +129,7 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let changes_target = old_target != connection.target();
     connection.check_unfinished_rotation(request, changes_user, changes_target)?;
     if changes_user {
-        static_role::check_new_admin(request, name, &connection.username)?;
+        static_role::check_new_admin(request, name, &connection)?;
     }
 
     let verify_connection: bool = request.value_or_default(&fields.verify_connection)?;

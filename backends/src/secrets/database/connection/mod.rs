@@ -48,9 +48,15 @@ impl Connection {
     }
 
     /// Returns the driver and the database in which the connection creates users.
-    pub fn target(&self) -> (&'static str, String) {
+    fn target(&self) -> (&'static str, (String, String)) {
         let plugin = self.plugin();
         (plugin.driver, (plugin.database_target)(&self.url))
+    }
+
+    /// Returns whether both connections lead to one server, whose databases share their users.
+    pub fn has_same_server(&self, other: &Self) -> bool {
+        let [own, other] = [self, other].map(Self::target);
+        own.0 == other.0 && own.1.0 == other.1.0
     }
 
     pub fn template(&self) -> &str {

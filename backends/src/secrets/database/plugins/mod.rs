@@ -79,8 +79,9 @@ pub struct Plugin {
     /// Returns a resource of the node that the URL refers to. This only allows an early error: the
     /// driver checks again when it connects.
     pub node_resource: fn(&str) -> Option<NodeResource>,
-    /// Returns the parts of the URL that identify where the users are stored.
-    pub database_target: fn(&str) -> String,
+    /// Returns the parts of the URL that identify the server, which has the users, and the database in
+    /// which they get their privileges.
+    pub database_target: fn(&str) -> (String, String),
 }
 
 impl Plugin {

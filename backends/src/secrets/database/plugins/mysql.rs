@@ -96,8 +96,9 @@ fn node_resource(url: &str) -> Option<NodeResource> {
 }
 
 /// Returns the address. Accounts belong to the server, so the database name does not matter.
-fn database_target(url: &str) -> String {
-    parse(url).map_or_else(|_| url.to_owned(), |url| format!("{:?}", url.address))
+fn database_target(url: &str) -> (String, String) {
+    let server = parse(url).map_or_else(|_| url.to_owned(), |url| format!("{:?}", url.address));
+    (server, String::new())
 }
 
 #[cfg(test)]

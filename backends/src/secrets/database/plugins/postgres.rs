@@ -78,11 +78,11 @@ fn node_resource(url: &str) -> Option<NodeResource> {
     })
 }
 
-/// Returns the parts of the URL that identify the database. `options` is one of them, because
-/// proxies route by it.
-fn database_target(url: &str) -> String {
+/// Returns the parts of the URL that identify the server and the database. `options` is one of them,
+/// because proxies route by it.
+fn database_target(url: &str) -> (String, String) {
     let Ok(parameters) = parse(url) else {
-        return url.to_owned();
+        return (url.to_owned(), String::new());
     };
     let value = |wanted: &str| {
         parameters
@@ -91,8 +91,8 @@ fn database_target(url: &str) -> String {
             .map(|(_, value)| value)
             .filter(|value| !value.is_empty())
     };
-    let target = ["host", "hostaddr", "port", "dbname", "options"].map(value);
-    format!("{target:?}")
+    let server = ["host", "hostaddr", "port", "options"].map(value);
+    (format!("{server:?}"), format!("{:?}", value("dbname")))
 }
 
 #[cfg(test)]

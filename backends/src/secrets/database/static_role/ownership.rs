@@ -2,7 +2,7 @@
 //! password that the other one serves. Only a write that adds an owner is checked, so stored roles
 //! keep working.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use tenure_core::{request_error::RequestError, types::limits::PAGE_ROWS_MAX};
 
@@ -18,7 +18,8 @@ impl StaticRole {
             .any(|own| !own.is_empty() && own.to_lowercase() == user.to_lowercase())
     }
 
-    /// Rejects a user that the write adds, if another role of the mount has it in the same database.
+    /// Rejects a user that the write adds, if another role or a connection of the mount has it on the same
+    /// server.
     pub(super) fn check_added_users(
         &self,
         request: &Request<'_>,
@@ -36,10 +37,12 @@ impl StaticRole {
             return Ok(());
         }
 
+        let Some(own) = request.get::<Connection>(&self.db_name)? else {
+            return Ok(());
+        };
+        let connections = connections_to_server(request, &own)?;
         let mut roles = all_roles(request)?;
-        roles.retain(|(_, role)| added.iter().any(|(_, user)| role.has_user(user)));
-        let connections = self.equivalent_connections(request, &roles)?;
-        roles.retain(|(_, role)| connections.contains(&role.db_name));
+        roles.retain(|(_, role)| connections.contains_key(&role.db_name));
 
         for (field, user) in added {
             if let Some((name, _)) = roles.iter().find(|(_, role)| role.has_user(user)) {
@@ -49,42 +52,48 @@ impl StaticRole {
                 );
                 return Err(RequestError::argument(field.name, problem));
             }
+
+            let mut others = connections
+                .iter()
+                .filter(|(name, _)| **name != self.db_name);
+            if let Some((name, _)) = others.find(|(_, other)| other.username == *user) {
+                let problem = format!(
+                    "is the admin of the connection {name:?}; use rotate-root to change its password"
+                );
+                return Err(RequestError::argument(field.name, problem));
+            }
         }
         Ok(())
     }
-
-    /// Returns the role's connection, and those of `others` that lead to the same database.
-    fn equivalent_connections(
-        &self,
-        request: &Request<'_>,
-        others: &[(String, Self)],
-    ) -> Result<BTreeSet<String>, RequestError> {
-        let target = |name: &str| {
-            let connection = request.get::<Connection>(name)?;
-            Ok::<_, RequestError>(connection.map(|connection| connection.target()))
-        };
-        let own = target(&self.db_name)?;
-
-        let mut names = BTreeSet::from([self.db_name.clone()]);
-        for (_, role) in others {
-            if own.is_some() && target(&role.db_name)? == own {
-                names.insert(role.db_name.clone());
-            }
-        }
-        Ok(names)
-    }
 }
 
-/// Rejects a connection's new admin if one of its static roles rotates that user.
+/// Returns the mount's stored connections that lead to the same server as `connection`.
+fn connections_to_server(
+    request: &Request<'_>,
+    connection: &Connection,
+) -> Result<BTreeMap<String, Connection>, RequestError> {
+    let all = request.all_records::<Connection>()?.into_iter();
+    Ok(all
+        .filter(|(_, other)| other.has_same_server(connection))
+        .collect())
+}
+
+/// Rejects a connection's new admin if a static role rotates that user on the same server.
 pub(in crate::secrets::database) fn check_new_admin(
     request: &Request<'_>,
-    connection: &str,
-    user: &str,
+    name: &str,
+    connection: &Connection,
 ) -> Result<(), RequestError> {
-    let roles = all_roles(request)?;
-    let mut roles = roles.iter().filter(|(_, role)| role.db_name == connection);
+    let mut roles = all_roles(request)?;
+    roles.retain(|(_, role)| role.has_user(&connection.username));
+    if roles.is_empty() {
+        return Ok(());
+    }
 
-    match roles.find(|(_, role)| role.has_user(user)) {
+    let connections = connections_to_server(request, connection)?;
+    let is_on_server =
+        |role: &StaticRole| role.db_name == name || connections.contains_key(&role.db_name);
+    match roles.iter().find(|(_, role)| is_on_server(role)) {
         Some((name, _)) => Err(RequestError::argument(
             Connection::FIELD.username.name,
             format!(

@@ -4,13 +4,13 @@ use crate::secrets::database::static_role::StaticRole;
 const TAKEN: &str = "the static role \"first\" already rotates";
 
 /// Returns a cluster whose role `first` has the users `red` and `green`. The connection `twin` leads
-/// to the same database as `pg`, and `far` to another.
+/// to another database on the server of `pg`, and `far` to another server.
 fn fixture() -> Fixture {
     let mut fixture = Fixture::empty();
     for (name, host) in [("pg", "db"), ("twin", "db"), ("far", "far")] {
         let connection = json!({
             "plugin_name": "postgresql-database-plugin",
-            "connection_url": format!("postgresql://{host}/app"),
+            "connection_url": format!("postgresql://{host}/{name}"),
             "allowed_roles": "*",
         });
         let path = format!("db/config/{name}");
@@ -46,7 +46,7 @@ fn a_user_cannot_get_a_second_role() {
 }
 
 #[test]
-fn a_name_is_one_user_only_in_one_database() {
+fn a_name_is_one_user_only_on_one_server() {
     let mut cluster = fixture().cluster;
 
     let error = cluster.write(ROLE, adopting("twin", "red")).unwrap_err();
@@ -59,9 +59,20 @@ fn a_roles_user_cannot_become_the_admin() {
     let mut cluster = fixture().cluster;
     let admin = json!({"username": "green"});
 
-    let error = cluster.write("db/config/pg", admin.clone()).unwrap_err();
-    assert!(error.message.contains("static role \"first\""), "{error}");
+    for path in ["db/config/pg", "db/config/twin"] {
+        let error = cluster.write(path, admin.clone()).unwrap_err();
+        assert!(error.message.contains("static role \"first\""), "{error}");
+    }
     cluster.write("db/config/far", admin).unwrap();
+
+    cluster
+        .write("db/config/twin", json!({"username": "blue"}))
+        .unwrap();
+    let error = cluster.write(ROLE, adopting("pg", "blue")).unwrap_err();
+    assert!(
+        error.message.contains("admin of the connection \"twin\""),
+        "{error}"
+    );
 }
 
 #[test]
