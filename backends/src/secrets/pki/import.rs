@@ -13,7 +13,7 @@ use super::{
     keys::{self, KEY_NAME},
     output, pem,
     private_key::KeyPair,
-    revocation::import_crls,
+    revocation::{import_crls, keep_revoked},
     store::MALFORMED,
 };
 use crate::{
@@ -218,6 +218,10 @@ fn import(
         .iter()
         .map(|der| set.add_issuer(request, der))
         .collect::<Result<Vec<_>, _>>()?;
+
+    for added in issuers.iter().filter(|added| added.is_new) {
+        keep_revoked(request, &mut set, &added.id)?;
+    }
 
     let mapping: BTreeMap<_, _> = issuers
         .iter()

@@ -81,6 +81,37 @@ pub(in crate::secrets::pki) fn import_crls(
     Ok(last_numbers.keys().any(lacks_crl).then_some(NO_CRL_WARNING))
 }
 
+/// Stops a newly imported CA from issuing, if the mount already has its revocation.
+pub(in crate::secrets::pki) fn keep_revoked(
+    request: &Request<'_>,
+    set: &mut IssuerSet,
+    id: &str,
+) -> Result<(), RequestError> {
+    let issuer = set.issuers.get(id).ok_or(MALFORMED)?;
+    let certificate = issuer.parse()?;
+    let Some(revocation) = Revocation::load(request, &certificate.serial)? else {
+        return Ok(());
+    };
+
+    let mut parents = issuer
+        .parents
+        .iter()
+        .filter_map(|id| set.issuers.get(id)?.parse().ok());
+    let is_revoked = parents.any(|ca| {
+        Authority::of(&ca)
+            .names()
+            .contains(&revocation.authority.as_str())
+    });
+    if is_revoked
+        && !certificate.is_root()
+        && let Some(issuer) = set.issuers.get_mut(id)
+    {
+        issuer.revoked_at_ms = revocation.revoked_at_ms;
+        issuer.issues_certificates = false;
+    }
+    Ok(())
+}
+
 impl VerifiedCrl {
     /// Parses and verifies a CRL, or returns its problem. An expired CRL is accepted, because its
     /// revocations still hold.

@@ -22,7 +22,7 @@ use aws_lc_rs::digest::{self, SHA256};
 use tenure_core::request_error::RequestError;
 
 pub(super) use self::{
-    import::import_crls,
+    import::{import_crls, keep_revoked},
     revoke::{LEASE_HOOKS, lease},
 };
 use super::{certificate::Certificate, serial::Serial};

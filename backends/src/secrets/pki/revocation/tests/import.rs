@@ -162,6 +162,20 @@ fn an_intermediate_on_its_parents_crl_cannot_issue() {
 }
 
 #[test]
+fn an_intermediate_that_is_imported_after_its_revocation_cannot_issue() {
+    let (cluster, parent) = (&mut empty_mount(), root("Parent"));
+    let key = KeyPair::generate().unwrap();
+    let child = Ca::signed_by(params("Child", 7, true), key, &parent).unwrap();
+
+    import(cluster, &(parent.pem() + &crl(&parent, &[7]))).unwrap();
+    import(cluster, &with_key(&child)).unwrap();
+
+    let issuer = cluster.read("pki/issuer/default").unwrap();
+    assert_eq!(issuer["revoked"], true);
+    assert!(!issuer["usage"].as_str().unwrap().contains("issuing"));
+}
+
+#[test]
 fn the_limit_counts_only_new_revocations() {
     let (cluster, ca) = (&mut empty_mount(), root("Old"));
     let serials: Vec<_> = (0..=PKI_IMPORTED_REVOCATIONS_MAX)
