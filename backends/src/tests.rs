@@ -100,8 +100,9 @@ fn valid_value(field: &Field) -> Value {
         FieldKind::StringList | FieldKind::Statements => json!([CANARY]),
         FieldKind::Choice(texts) => json!(texts[0]),
         FieldKind::Networks => json!("10.0.0.0/8"),
+        FieldKind::Object if field.name == "options" => json!({}),
         FieldKind::Map | FieldKind::Object | FieldKind::Others => json!({CANARY: CANARY}),
-        FieldKind::Objects => json!([{CANARY: CANARY}]),
+        FieldKind::Objects => json!([{"reference": CANARY}]),
     }
 }
 

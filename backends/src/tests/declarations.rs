@@ -227,7 +227,9 @@ fn no_restriction_is_lost_in_parsing() {
         }
         let unsupported = example.endpoint.unsupported.iter();
         let unsupported = unsupported.flat_map(|fields| fields.names.iter().copied());
-        let unsupported = unsupported.filter(|name| name.starts_with("bound_"));
+        // A read returns the IDs that the server resolved from `bound_iam_principal_arn`.
+        let unsupported = unsupported
+            .filter(|name| name.starts_with("bound_") && *name != "bound_iam_principal_id");
         cases.extend(unsupported.map(|name| (name, false)));
         for (name, may_become_empty) in cases {
             let mut lost = example.lost_values(name, MISTYPED);

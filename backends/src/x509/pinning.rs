@@ -146,7 +146,7 @@ mod tests {
             cluster.store.set_cluster_version(version);
 
             for (path, mut body) in settings(pem) {
-                body["skip_jwks_validation"] = json!(true);
+                body["skip_jwks_validation"] = json!(path.starts_with("auth/jwt/"));
                 let error = cluster
                     .write(path, body)
                     .err()

@@ -97,7 +97,7 @@ def large_directory(guide: Guide) -> None:
         for kind in ["kv", "kv-v2"]:
             command = guide.mount(f"paged-{kind}", kind)
             for name in names:
-                guide.tenure.call("POST", f"paged-{kind}/data/large/{quote(name)}", VALUE)
+                guide.tenure.call("POST", f"paged-{kind}/data/large/{quote(name)}", {"data": VALUE})
             same(guide.run(command, TENURE_ADDR=address), f"Verified: {len(names)}. Skipped: 0.\n")
 
 

@@ -204,6 +204,12 @@ fn a_write_with_an_unknown_field_changes_nothing() {
                 "unknown field: token_policies (did you mean policies?)",
             ),
             ("POST", "auth/token/create", json!({ "policy": "app" }), "policy: not supported"),
+            (
+                "POST",
+                "auth/token/create",
+                json!({ "policies": "" }),
+                "policies: is an empty string",
+            ),
             ("POST", "auth/token/create-orphan", json!({ "policy": "" }), "policy: not supported"),
             (
                 "POST",

@@ -62,9 +62,12 @@ impl LocalClient {
             let verified = verified.must_be(200)?;
             ensure!(verified.json()["data"]["valid"] == true, "{}", verified.body);
         }
-        for path in ["hmac/aes", "hash/sha2-512", "random/64", "datakey/wrapped/aes"] {
+        for path in ["hmac/aes", "hash/sha2-512"] {
             let input = json!({ "input": HELLO });
             self.write(path, &input).await?.must_be(200)?;
+        }
+        for path in ["random/64", "datakey/wrapped/aes"] {
+            self.write(path, &json!({})).await?.must_be(200)?;
         }
         Ok(ciphertext)
     }

@@ -105,7 +105,7 @@ async fn exercise_http(cluster: &ServerCluster, index: usize) -> TestResult {
     let renew = format!("sys/leases/renew/{}", granted.text("/lease_id")?);
     http.request("PUT", &renew, "").await?.must_be(200)?;
     let body = format!(
-        r#"{{"id":"{}","meta":{{"{}":"{}"}},"{}":1}}"#,
+        r#"{{"id":"{}","meta":{{"{}":"{}"}},"{}":0}}"#,
         name("id"),
         name("key"),
         name("value"),
@@ -116,6 +116,7 @@ async fn exercise_http(cluster: &ServerCluster, index: usize) -> TestResult {
     let query = format!("auth/token/lookup?token={}&{}=1", name("id"), name("query"));
     http.request("GET", &query, "").await?.must_be(200)?;
     for (method, path, body, status) in [
+        ("POST", "auth/token/create".to_owned(), body.replace(":0}", ":1}"), 400),
         ("GET", name("mount"), String::new(), 404),
         ("GET", format!("a/../{}", name("dots")), String::new(), 400),
         ("POST", "auth/token/create".to_owned(), format!(r#"{{"ttl":"{}""#, name("broken")), 400),
@@ -139,7 +140,7 @@ async fn exercise_secrets(cluster: &ServerCluster, index: usize) -> TestResult {
     let other_node = cluster.root_at((index + 1) % 3)?;
     let name = |label: &str| format!("QZJXKsecret{label}{index}VWPTGH");
     let data = format!(r#"{{"{}":"{}"}}"#, name("key"), name("value"));
-    let versioned = format!(r#"{{"data":{data},"{}":1}}"#, name("unknown"));
+    let versioned = format!(r#"{{"data":{data},"{}":0}}"#, name("unknown"));
     for kind in ["kv-v1", "kv-v2"] {
         let mount = name(kind);
         root.mount(MountRequest {

@@ -210,6 +210,12 @@ const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         fields: &login::FIELDS,
         caller: EndpointAuth::Unauthenticated,
+        // Programs log in with the whole response that issued the secret ID.
+        unsupported: &[Unsupported::ignored(&[
+            "secret_id_accessor",
+            "secret_id_num_uses",
+            "secret_id_ttl",
+        ])],
         ..Endpoint::new(
             Verb::Write,
             "login",

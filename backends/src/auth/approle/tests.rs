@@ -1,6 +1,5 @@
 //! Tests of AppRole roles, secret IDs and logins.
 
-use serde_json::Map;
 use tenure_core::{
     state::{BackendRows, ExpirationHolds, Txn},
     token::{CreatedToken, Plan},
@@ -411,11 +410,14 @@ fn each_setting_has_its_own_path() {
     ] {
         let setting_path = format!("{ROLE}/{path}");
         let before = cluster.read(ROLE).unwrap();
-        let change = Map::from_iter([
-            (name.to_owned(), value.clone()),
-            ("token_explicit_max_ttl".into(), json!(1)),
-        ]);
-        cluster.write(&setting_path, change.into()).unwrap();
+        let with_another = json!({ name: value, "token_explicit_max_ttl": 1 });
+        assert_eq!(
+            reason(cluster.write(&setting_path, with_another)),
+            "INVALID_ARGUMENT"
+        );
+        cluster
+            .write(&setting_path, json!({ name: value }))
+            .unwrap();
         assert_eq!(
             cluster.read(&setting_path).unwrap(),
             json!({ name: value }),

@@ -145,7 +145,8 @@ fn nothing_is_stored_below_cluster_version_5() {
     cluster.store.set_cluster_version(ClusterVersion::V4);
     let before = cluster.store.records().clone();
     for path in ["config", "key/k", "key/default/rotate", "role/r"] {
-        let result = cluster.write(&format!("identity/oidc/{path}"), json!({"key": "default"}));
+        let key = (path == "role/r").then_some("default");
+        let result = cluster.write(&format!("identity/oidc/{path}"), json!({ "key": key }));
         assert_eq!(reason(result), "CLUSTER_VERSION_TOO_LOW", "{path}");
     }
     cluster.run_periodic("identity");

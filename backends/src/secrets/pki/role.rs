@@ -28,7 +28,8 @@ use crate::{
 };
 
 const UNSUPPORTED: &[Unsupported] = &[
-    Unsupported::ignored(&["backend"]),
+    // hvac adds `common_name` to the parameters that a program reuses for its CA and its roles.
+    Unsupported::ignored(&["backend", "common_name"]),
     Unsupported::ignored(&["no_store_metadata"]).with_default("false"),
     Unsupported::rejected(&["allow_token_displayname"], "use allowed_domains_template")
         .with_default("false"),

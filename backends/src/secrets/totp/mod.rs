@@ -57,6 +57,8 @@ const ENDPOINTS: &[Endpoint] = &[
     ),
     Endpoint {
         fields: key::Key::FIELDS,
+        // A generated key has it beside its `url`.
+        unsupported: &[Unsupported::ignored(&["barcode"])],
         ..Endpoint::new(
             Verb::Write,
             "keys/{name}",

@@ -74,7 +74,7 @@ async fn translate_revoke(
     }
     if let Some(prefix) = args.path_prefix()? {
         let path = format!("sys/leases/revoke-prefix/{prefix}");
-        return Ok(HttpRequest::new(Operation::Write, path));
+        return Ok(HttpRequest::new(Operation::Write, path).with_sudo(true));
     }
     let (suffix, fields) = target(args.target.as_deref(), &args.accessor, context).await?;
     let suffix = match (suffix, args.mode) {

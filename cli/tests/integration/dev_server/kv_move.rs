@@ -54,7 +54,10 @@ fn a_dry_run_in_the_url_moves_nothing() {
              "$TENURE_ADDR/v1/secret/move/old?dry_run=true""#,
     );
 
-    assert!(response.contains("must be in the body"), "{response}");
+    assert!(
+        response.contains("takes its fields from the body"),
+        "{response}"
+    );
     assert_eq!(names(&server), "old");
 }
 

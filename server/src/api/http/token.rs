@@ -8,6 +8,7 @@ use tenure_proto::v1;
 use super::{
     HttpCall,
     body::Input,
+    fields::invalid,
     null_if_empty, num_uses,
     reply::Reply,
     route::{Route, list, read, write},
@@ -39,6 +40,11 @@ impl HttpCall for v1::CreateTokenRequest {
         };
         let fields = &input.fields;
         let id = fields.text(&create::ID)?;
+        // An unset variable, as in `policies=$NAME`, must not select all policies of the parent.
+        if matches!(fields.optional_text(&create::POLICIES), Ok(Some(text)) if text.is_empty()) {
+            let problem = "is an empty string; to inherit the parent's policies, omit it";
+            return Err(invalid(&create::POLICIES, problem));
+        }
 
         Ok(Self {
             id: (!id.is_empty()).then_some(id),

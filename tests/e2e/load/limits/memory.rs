@@ -22,7 +22,7 @@ pub async fn request_bytes(node: &mut Node, limit: usize) -> TestResult {
     const SIZE: usize = 3 << 20;
     node.unseal().await?;
     let lookup = |padding| {
-        let json = json!({ "padding": "x".repeat(SIZE) });
+        let json = json!({ "token": "x".repeat(SIZE) });
         padded(&LookupSelfRequest::default(), padding).post("auth/token/lookup-self", &json)
     };
     // Random bytes keep their size in gzip, and zeros shrink to almost nothing.

@@ -13,8 +13,8 @@ use crate::{TestResult, create_token};
 pub async fn request_size(node: &mut Node, limit: usize) -> TestResult {
     node.unseal().await?;
     let lookup = |size: usize| {
-        // The field's tag and length take 6 bytes, and the JSON syntax takes 8.
-        let json = json!({ "p": "x".repeat(size - 8) });
+        // The field's tag and length take 6 bytes, and the JSON syntax takes 12.
+        let json = json!({ "token": "x".repeat(size - 12) });
         padded(&LookupSelfRequest::default(), vec![0; size - 6])
             .post("auth/token/lookup-self", &json)
     };

@@ -214,12 +214,15 @@ fn an_update_keeps_omitted_fields_and_an_invalid_one_changes_nothing() {
 }
 
 #[test]
-fn a_name_in_the_body_causes_a_warning_only_if_it_differs_from_the_path() {
+fn a_name_in_the_body_is_rejected_only_if_it_differs_from_the_path() {
     let mut cluster = new_cluster();
-    for (data, warnings) in [(r#"{"name": "ci"}"#, 0), (r#"{"name": "other"}"#, 1)] {
-        let reply = cluster.request(ROLE, TestRequest::Write(data.as_bytes()));
-        assert_eq!(reply.unwrap().warnings.len(), warnings, "{data}");
-    }
+
+    let reply = cluster.request(ROLE, TestRequest::Write(br#"{"name": "ci"}"#));
+    assert!(reply.unwrap().warnings.is_empty());
+    assert_outcome(
+        cluster.write(ROLE, json!({"name": "other"})),
+        "unknown field: name",
+    );
 }
 
 #[test]

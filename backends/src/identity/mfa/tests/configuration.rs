@@ -91,8 +91,11 @@ fn nothing_is_stored_before_cluster_version_7() {
     let mut cluster = TestCluster::new(1);
     cluster.store.set_cluster_version(ClusterVersion::V6);
 
-    for path in [METHODS, &format!("{ENFORCEMENTS}/e")] {
-        let result = cluster.write(path, json!({"issuer": "A"}));
+    for (path, data) in [
+        (METHODS, json!({"issuer": "A"})),
+        (&format!("{ENFORCEMENTS}/e"), json!({})),
+    ] {
+        let result = cluster.write(path, data);
         assert_eq!(reason(result), "CLUSTER_VERSION_TOO_LOW");
     }
 }
@@ -173,11 +176,14 @@ fn a_user_enrolls_only_their_own_entity() {
     );
 
     let token = f.log_in("bob", "").unwrap().id;
-    let data = json!({"method_id": "app", "entity_id": f.ann}).to_string();
-    let reply = f
-        .cluster
-        .request_as(&token, &path, TestRequest::Write(data.as_bytes()));
+    let for_ann = json!({"method_id": "app", "entity_id": f.ann});
+    let [for_ann, reply] = [for_ann, json!({"method_id": "app"})].map(|data| {
+        let data = data.to_string();
+        f.cluster
+            .request_as(&token, &path, TestRequest::Write(data.as_bytes()))
+    });
 
+    assert!(for_ann.is_err());
     let secret = reply_json(reply.unwrap());
     assert!(text(&secret["url"]).starts_with(&format!("otpauth://totp/Shop:{bob}?")));
     assert!(text(&secret["barcode"]).starts_with("iVBOR"));

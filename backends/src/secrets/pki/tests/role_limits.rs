@@ -160,12 +160,7 @@ impl Case {
             let names = self.names.iter().filter(|(kind, _)| kinds.contains(kind));
             names.map(|(_, text)| text.clone()).collect::<Vec<_>>()
         };
-        let mut data = json!({
-            "common_name": self.common_name,
-            "key_usage": "CertSign",
-            "ext_key_usage": "CodeSigning",
-            "organization": "Administrators",
-        });
+        let mut data = json!({ "common_name": self.common_name });
         match self.lifetime {
             Some(("ttl", hours)) => data["ttl"] = (hours * 3_600).into(),
             Some((field, hours)) => data[field] = pki.time(hours * 3_600).into(),
@@ -322,6 +317,21 @@ fn no_request_obtains_more_than_its_role_allows() {
 }
 
 #[test]
+fn a_request_cannot_set_what_only_its_role_can() {
+    let (mut pki, _) = Pki::with_root();
+    pki.role(json!({}));
+
+    for (field, value) in [
+        ("key_usage", "CertSign"),
+        ("ext_key_usage", "CodeSigning"),
+        ("organization", "Administrators"),
+    ] {
+        let request = json!({"common_name": "localhost", field: value});
+        pki.rejects("issue/r", request, &format!("unknown field: {field}"));
+    }
+}
+
+#[test]
 fn names_follow_the_role() {
     let (mut pki, _) = Pki::with_root();
     for (flags, allowed, rejected) in [
@@ -351,7 +361,7 @@ fn names_follow_the_role() {
             "-a.test a.test.. . a..test a@b@c \u{212a}.test",
         ),
     ] {
-        pki.role(json!({"allowed_domains": "shop.test,bücher.test,pr-*.ci.test", flags: true}));
+        pki.role(json!({"allowed_domains": "shop.test,bücher.test,pr-*.ci.test", flags: !flags.is_empty()}));
         for name in allowed.split(' ') {
             let issued = pki.post("issue/r", json!({"common_name": name}));
             assert_eq!(alt_names(&issued["certificate"]).len(), 1, "{name}");

@@ -140,7 +140,11 @@ fn crypto_endpoints_write_nothing() {
             .replace("{algorithm}", "sha2-512")
             .replace("{source}", "all");
         let path = path.replace("{bytes}", "8");
-        let done = cluster.write(&format!("t/{path}"), body.clone());
+        let mut body = body.clone();
+        body.as_object_mut()
+            .unwrap()
+            .retain(|name, _| endpoint.has_field(name));
+        let done = cluster.write(&format!("t/{path}"), body);
         done.unwrap_or_else(|error| panic!("the request to {path} failed: {error}"));
         assert!(
             *cluster.store.records() == before,

@@ -43,6 +43,13 @@ fn objects(entry: &RouteEntry) -> impl Iterator<Item = (Option<&Field>, &[Field]
     objects.chain([(None, &entry.fields[..])])
 }
 
+/// Returns the fields without which a route stops parsing.
+pub(super) fn required_fields(entry: &RouteEntry) -> Value {
+    let is_declared = |name: &str| entry.fields.iter().any(|field| field.has_name(name));
+    let fields = [("key", "00"), ("server_id", "a")].into_iter();
+    Value::from_iter(fields.filter(|(name, _)| is_declared(name)))
+}
+
 /// Parses a request that sets one field, and returns the encoded message.
 fn send(
     entry: &'static RouteEntry,
@@ -50,8 +57,7 @@ fn send(
     name: &str,
     value: Value,
 ) -> Result<Vec<u8>, Error> {
-    // Fields without which some routes stop parsing.
-    let mut body = json!({ "key": "00", "server_id": "a" });
+    let mut body = required_fields(entry);
     match object {
         Some(object) => body[object.name][name] = value,
         None => body[name] = value,
@@ -109,14 +115,14 @@ fn no_restriction_is_lost_in_parsing() {
             for field in restricting.flat_map(Field::spellings) {
                 checked += 1;
                 let parsed = |value| send(entry, object, field.name, value).ok();
-                let unset = [Value::Null, json!("")].map(|value| parsed(value).unwrap());
+                let unset = [Some(parsed(Value::Null).unwrap()), parsed(json!(""))];
                 let mut values = malformed.as_array().unwrap().clone();
                 // A role without entity aliases allows none.
                 if field.name != "allowed_entity_aliases" {
                     values.extend_from_slice(blank.as_array().unwrap());
                 }
                 for value in values {
-                    if parsed(value.clone()).is_some_and(|message| unset.contains(&message)) {
+                    if parsed(value.clone()).is_some_and(|message| unset.contains(&Some(message))) {
                         lost.push(format!("{} {}={value}", entry.route.pattern, field.name));
                     }
                 }

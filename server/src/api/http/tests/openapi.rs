@@ -59,8 +59,13 @@ fn send_to_backend(backend: &Backend, method: &str, pattern: &str, field: &str) 
 }
 
 fn send_to_route(method: &str, pattern: &str, field: &str, value: Value) -> Outcome {
-    // Fields without which some routes stop parsing.
-    let mut body = json!({ "key": "00", "server_id": "a" });
+    let operation = route::operation(&method.parse().unwrap(), |_| false).unwrap();
+    let path = format!("/v1/{pattern}").replace("{lease_id...}", LEASE_ID);
+    let RouteMatch::Route(entry, captures) = route_table::find(operation, &path) else {
+        panic!("no route {method} {pattern}");
+    };
+
+    let mut body = declarations::required_fields(entry);
     let mut query = String::new();
     match (field.strip_prefix('?'), field.split_once('.')) {
         (Some(name), _) => query = format!("{name}={}", value.as_str().unwrap_or_default()),
@@ -74,11 +79,6 @@ fn send_to_route(method: &str, pattern: &str, field: &str, value: Value) -> Outc
             _ => format!("type=irrevocable&{query}"),
         };
     }
-    let operation = route::operation(&method.parse().unwrap(), |_| false).unwrap();
-    let path = format!("/v1/{pattern}").replace("{lease_id...}", LEASE_ID);
-    let RouteMatch::Route(entry, captures) = route_table::find(operation, &path) else {
-        panic!("no route {method} {pattern}");
-    };
     let mut input = input(entry.route.pattern, &body.to_string()).ok().unwrap();
     input.captures = captures;
     input.query = QueryParams::from_query(&query).ok().unwrap();

@@ -77,7 +77,6 @@ const CREATE: &str = r#"
     ++  required_parameters = ["ttl"] | {"lease":"8h"}
     ++  required_parameters = ["ttl"] | {"ttl":"8h"}
     --  required_parameters = ["policies"] | {"policies":[]}
-    --  required_parameters = ["policies"] | {"policies":""}
     ++  required_parameters = ["policies"] | {"policies":"ops"}
     --  denied_parameters = { display_name = ["admin"] } | {"display_name":"admin*"}
     ++  allowed_parameters = { display_name = ["ci-*"] } | {"display_name":"ci-1"}
