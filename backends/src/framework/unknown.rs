@@ -111,13 +111,13 @@ fn nearest(name: &str, implemented: &[Field]) -> Option<String> {
 }
 
 /// Compares a name with each spelling of a field. Endpoints differ in whether they put `token_`
-/// before a name, so that prefix does not count.
+/// before a name, so it is also compared without that prefix.
 fn similarity(name: &str, field: &Field) -> f64 {
-    let name = name.trim_start_matches("token_");
-    field
-        .spellings()
-        .map(|spelling| strsim::jaro(name, spelling.name.trim_start_matches("token_")))
-        .fold(0.0, f64::max)
+    let compare = |spelling: Field| {
+        let [bare, other] = [name, spelling.name].map(|name| name.trim_start_matches("token_"));
+        strsim::jaro(name, spelling.name).max(strsim::jaro(bare, other))
+    };
+    field.spellings().map(compare).fold(0.0, f64::max)
 }
 
 #[cfg(test)]
@@ -170,6 +170,7 @@ mod tests {
             ("Policies", "policies"),
             ("token_bound_cidr", "token_bound_cidrs"),
             ("ttl", "token_ttl"),
+            ("tokn_ttl", "token_ttl"),
             ("maxttl", "token_max_ttl"),
             ("max_lease_ttl", "config.max_lease_ttl"),
             ("config.max_lease_tll", "config.max_lease_ttl"),

@@ -37,8 +37,10 @@ impl TestCluster {
 
     /// Validates a waiting login with an unused code.
     pub fn complete_login(&mut self, requirement: &Value) -> Result<CreatedToken, RequestError> {
-        let mut validation = requirement.clone();
-        validation["mfa_payload"] = json!({"app": [self.next_code()]});
+        let validation = json!({
+            "mfa_request_id": requirement["mfa_request_id"],
+            "mfa_payload": {"app": [self.next_code()]},
+        });
 
         self.log_in("sys/mfa/validate", validation)
     }

@@ -505,10 +505,10 @@ fn the_cli_prints_every_part_of_a_response() {
             server.cli(line)?;
         }
         for line in [
-            "write FORMAT auth/token/create extra=1",
-            "write FORMAT auth/token/roles/r extra=1",
-            "write FORMAT secret/config extra=1",
-            "patch FORMAT secret/metadata/a extra=1",
+            "write FORMAT auth/token/create extra=",
+            "write FORMAT auth/token/roles/r extra=",
+            "write FORMAT secret/config extra=",
+            "patch FORMAT secret/metadata/a extra=",
             "read FORMAT secret/data/a extra=1",
             "read FORMAT sys/mounts extra=1",
         ] {
@@ -524,7 +524,7 @@ fn the_cli_prints_every_part_of_a_response() {
             let out: Value = serde_json::from_str(&out)?;
             ensure_contains(&out["warnings"], "ignored: extra")?;
         }
-        let (out, err) = server.cli("write -field=token auth/token/create extra=1")?;
+        let (out, err) = server.cli("write -field=token auth/token/create extra=")?;
         ensure_contains(out, "hvs.")?;
         ensure_contains(err, "ignored: extra")?;
 

@@ -21,7 +21,7 @@ fn tokens_agree_over_http_and_grpc_on_every_node() {
         for index in 0..3 {
             // Use one keep-alive connection for all requests.
             let mut http = Http::connect(&cluster, index, root).await?;
-            let body = r#"{"policies":["default"],"ttl":"1h","meta":{"n":1},"colour":"red"}"#;
+            let body = r#"{"policies":["default"],"ttl":"1h","meta":{"n":1},"colour":""}"#;
             let created = http.request("POST", "auth/token/create", body).await?.must_be(200)?;
             let (token, accessor) =
                 (created.text("/auth/client_token")?, created.text("/auth/accessor")?);

@@ -99,7 +99,7 @@ fn mounts() {
             ("POST", "sys/mounts/tune", r#"{"type":"kv"}"#, 400, ""),
         ])
         .await?;
-        let with_unknown_fields = r#"{"type":"kv","config":{"colour":"red"},"shape":true}"#;
+        let with_unknown_fields = r#"{"type":"kv","config":{"colour":""},"shape":false}"#;
         let warned = api.check(("POST", "sys/mounts/odd", with_unknown_fields, 200, "")).await?;
         let message = warned.text("/warnings/0")?;
         ensure!(message.contains("config.colour, shape"), "{message}");

@@ -126,7 +126,7 @@ fn kv2() {
             (
                 "POST",
                 "kv/metadata/b",
-                r#"{"custom_metadata":{"owner":"me"},"max_versions":3,"colour":"red"}"#,
+                r#"{"custom_metadata":{"owner":"me"},"max_versions":3,"colour":""}"#,
                 200,
                 r#"{"data":null}"#,
             ),

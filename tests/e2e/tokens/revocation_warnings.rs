@@ -79,7 +79,7 @@ fn a_prefix_without_leases_is_reported_unless_it_may_cover_batch_tokens() {
         for (prefix, is_reported) in [
             ("jobs", false),
             ("job", true),
-            ("team", true),
+            ("userpass", true),
             ("auth/userpass", true),
             ("auth/team", false),
             ("auth/team/userpass/login/ann", false),
@@ -109,7 +109,7 @@ fn an_auth_methods_name_is_rejected_unless_a_secrets_engine_has_it_too() {
         http.write("sys/mounts/aws", json!({"type": "aws"})).await?;
 
         for (prefix, status) in [
-            ("team/people/", 400),
+            ("team/people", 400),
             ("team/people/login/ann", 400),
             ("team", 400),
             ("aws/login", 400),
@@ -154,8 +154,9 @@ fn a_rejected_self_revocation_says_whether_the_token_may_be_valid() {
         let token = Secret::new(created.text("/auth/client_token")?);
         let client = cluster.node(standby)?.client_with_token(&token);
 
-        for (caller, namespace) in [(&token, "other"), (&token, "none"), (&Secret::new(""), "")] {
-            let client = client.with_token(caller.clone())?.with_namespace(namespace)?;
+        let anonymous = cluster.node(standby)?.client();
+        for (client, namespace) in [(&client, "other"), (&client, "none"), (&anonymous, "")] {
+            let client = client.with_namespace(namespace)?;
             let error = client.revoke_self().await.err();
             let is_marked =
                 |error: &Error| error.reason() == Some(INVALID_TOKEN) && !error.is_unknown_token();
