@@ -83,7 +83,12 @@ def hcl(short: str) -> str:
 def is_allowed(server: DevServer, is_tenure: bool, token: str, request: Request) -> bool:
     """Returns whether a request is authorized. Most writes are then rejected for their content."""
     name = request.name
-    body: dict[str, Any] = {"server_id": "unknown", "key": base64.b64encode(bytes([1] * 33)).decode(), "nonce": "a"}
+    # Tenure parses a request before it authorizes it, so each route gets only the fields that it needs.
+    body: dict[str, Any] = {}
+    if request.route.endswith(("/remove-peer", "/promote", "/demote")):
+        body = {"server_id": "unknown"}
+    elif request.route.endswith("/update"):
+        body = {"key": base64.b64encode(bytes([1] * 33)).decode(), "nonce": "a"}
 
     has_lease = LEASE_ID_ROUTE.fullmatch(request.route)
     if has_lease:
