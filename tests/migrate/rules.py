@@ -87,7 +87,7 @@ def is_allowed(server: DevServer, is_tenure: bool, token: str, request: Request)
     body: dict[str, Any] = {}
     if request.route.endswith(("/remove-peer", "/promote", "/demote")):
         body = {"server_id": "unknown"}
-    elif request.route.endswith("/update"):
+    elif request.route.endswith(("/update", "/verify")):
         body = {"key": base64.b64encode(bytes([1] * 33)).decode(), "nonce": "a"}
 
     has_lease = LEASE_ID_ROUTE.fullmatch(request.route)
