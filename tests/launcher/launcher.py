@@ -3,8 +3,10 @@ release, and for a development server also Vault's or OpenBao's."""
 
 import contextlib
 import http.client
+import itertools
 import json
 import os
+import random
 import re
 import socket
 import ssl
@@ -18,6 +20,9 @@ from typing import Any, TypeVar
 ROOT_TOKEN = "root"
 # Upper bound for every wait. Debug builds on a busy machine are slow.
 TIMEOUT_SECONDS = 120
+# Below the ephemeral range, from which a server's own peer listener could take a port before the
+# server binds it. The gaps leave room for Vault, which also uses the next port.
+CANDIDATE_PORTS = itertools.cycle(random.sample(range(20_000, 32_000, 4), 3_000))
 
 Command = Sequence[str | Path]
 Process = subprocess.Popen[bytes]
@@ -99,9 +104,15 @@ def send(
 
 def free_ports(count: int) -> list[int]:
     """Returns distinct loopback ports that are unused now."""
-    with contextlib.ExitStack() as stack:
-        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [listener.getsockname()[1] for listener in listeners]
+    return list(itertools.islice(filter(is_unused, CANDIDATE_PORTS), count))
+
+
+def is_unused(port: int) -> bool:
+    try:
+        socket.create_server(("127.0.0.1", port)).close()
+    except OSError:
+        return False
+    return True
 
 
 def spawn(command: Command, log: Path, environment: Mapping[str, str] | None, cwd: Path | None = None) -> Process:
