@@ -40,7 +40,9 @@ impl QueryParams {
                 format!("the query string has more than {HTTP_QUERY_PAIRS_MAX} parameters");
             return Err(Error::invalid_argument(message));
         }
-        let flags = query.split('&').filter(|pair| !pair.contains('='));
+        let flags = query
+            .split('&')
+            .filter(|pair| !pair.is_empty() && !pair.contains('='));
         Ok(Self {
             pairs,
             flags: flags
