@@ -11,7 +11,7 @@ pub use codec::BytesCodec;
 
 /// The highest cluster version that this build supports. The cluster version is a replicated number
 /// that only increases; a build that does not support it refuses to use the data.
-pub const CLUSTER_VERSION: u32 = 9;
+pub const CLUSTER_VERSION: u32 = 10;
 
 /// The warning of a list, count or bulk revocation that covers only the request's namespace, although
 /// that has descendants. Clients compare this text, so it must not change.

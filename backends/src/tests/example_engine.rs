@@ -21,7 +21,7 @@ pub static BACKEND: Backend = Backend::new(
     "Generates random codes in the format that a role defines.",
     ENDPOINTS,
 )
-.since(ClusterVersion::V9);
+.since(ClusterVersion::V10);
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(Verb::List, "roles", list, "List all roles."),

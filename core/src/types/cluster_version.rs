@@ -23,10 +23,12 @@ impl ClusterVersion {
     pub const V7: Self = Self(7);
     /// Adds the records and values that release 0.6.0 introduced.
     pub const V8: Self = Self(8);
-    /// Adds the records and values that release 0.7.0 introduces.
+    /// Adds the records and values that release 0.7.0 introduced.
     pub const V9: Self = Self(9);
+    /// Adds the records and values that release 0.9.0 introduces.
+    pub const V10: Self = Self(10);
     /// The highest version that this build supports. New clusters start at it.
-    pub const CURRENT: Self = Self::V9;
+    pub const CURRENT: Self = Self::V10;
 
     /// Returns the version as a number.
     pub const fn get(self) -> u32 {
