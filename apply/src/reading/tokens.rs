@@ -33,6 +33,8 @@ pub(crate) struct TokenGroup {
     /// Empty if they have no entity.
     pub entity_id: String,
     pub policies: Vec<String>,
+    /// Whether the policies of their entity and its groups only restrict them.
+    pub is_confined: bool,
     /// The path that issued them.
     pub path: String,
     /// Their token role or login role, if they have one.
@@ -176,6 +178,7 @@ impl ExistingTokens {
         let group = TokenGroup {
             entity_id: text(&data["entity_id"]).to_owned(),
             policies: strings(&data["policies"]).map(str::to_owned).collect(),
+            is_confined: data["confined"] == true,
             path: text(&data["path"]).to_owned(),
             role: text(&data["role"]).to_owned(),
             ancestor_entity_ids: strings(&data["ancestor_entity_ids"])

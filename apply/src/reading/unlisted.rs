@@ -1,5 +1,8 @@
 //! Accounts for the objects that decide on access, but that a walk by name does not reach.
 
+use std::collections::BTreeSet;
+
+use tenure_access_model::policy_name;
 use tenure_core::{
     policy::{self, Acl},
     types::UnixMillis,
@@ -114,11 +117,24 @@ impl Snapshot {
         let home = InNamespace::new(api.0, home);
 
         let mut gaps = Vec::new();
+        let granting = strings(&token["policies"]).chain(strings(&token["identity_policies"]));
+        let granting = BTreeSet::from_iter(granting.map(str::to_owned));
+        if granting.contains("root") {
+            return Ok(gaps);
+        }
+
+        let inherited = match self.entity_policies(Api(&home), token).await {
+            Err(error) if error.status == Some(403) => {
+                gaps.push(error.to_string());
+                BTreeSet::new()
+            }
+            names => names?,
+        };
+
         let mut policies = Vec::new();
-        for name in strings(&token["policies"]).chain(strings(&token["identity_policies"])) {
+        for name in granting.union(&inherited) {
             let address = Address::policy(name);
             let data = match self.objects.get(&address.key()) {
-                _ if name == "root" => return Ok(Vec::new()),
                 Some(stored) if prefix.is_empty() => stored.data.clone(),
                 _ => match Api(&home).get(&address.path()).await {
                     Err(error) if error.status == Some(403) => {
@@ -128,10 +144,13 @@ impl Snapshot {
                     data => data?,
                 },
             };
-            policies.extend(policy::parse(&self.names.with_ids(text(&data["policy"]))));
+            let parsed = policy::parse(&self.names.with_ids(text(&data["policy"])));
+            policies.extend(parsed.map(|policy| (granting.contains(name), policy)));
         }
 
-        let acl = Acl::compile(&Vec::from_iter(&policies), None, now);
+        let all = Vec::from_iter(policies.iter().map(|(_, policy)| policy));
+        let own = Vec::from_iter(policies.iter().filter(|one| one.0).map(|one| &one.1));
+        let acl = Acl::compile(&own, None, now).bounded_by(Acl::compile(&all, None, now));
         for path in paths {
             if acl
                 .permissions(&format!("{prefix}{path}/"), &[])
@@ -141,5 +160,31 @@ impl Snapshot {
             }
         }
         Ok(gaps)
+    }
+
+    /// Returns the policies of a token's entity and groups. Its lookup omits those that only restrict
+    /// it. Objects outside the snapshot are read from `home`, but only for a confined token.
+    async fn entity_policies(
+        &self,
+        home: Api<'_>,
+        token: &serde_json::Value,
+    ) -> Result<BTreeSet<String>> {
+        let mut names = BTreeSet::new();
+        let mut pending = vec![("entity", text(&token["entity_id"]).to_owned())];
+
+        while let Some((kind, id)) = pending.pop().filter(|(_, id)| !id.is_empty()) {
+            let data = match self.objects.values().find(|stored| stored.id == id) {
+                Some(stored) => stored.data.clone(),
+                None if token["confined"] == true => {
+                    home.get(&format!("identity/{kind}/id/{id}")).await?
+                }
+                None => continue,
+            };
+
+            names.extend(strings(&data["policies"]).map(policy_name));
+            pending.extend(strings(&data["group_ids"]).map(|id| ("group", id.to_owned())));
+        }
+
+        Ok(names)
     }
 }

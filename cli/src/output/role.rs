@@ -145,6 +145,7 @@ fn token_json(token: &proto::TokenSummary) -> Value {
     let format_time = |at: &Option<proto::Timestamp>| at.as_ref().map(time);
     let mut document = json!({
         "accessor": token.accessor,
+        "confined": token.confined,
         "creation_time": format_time(&token.creation_time),
         "display_name": token.display_name,
         "entity_id": token.entity_id,

@@ -110,6 +110,9 @@ fn lookup_data(token: &proto::TokenInfo) -> Map<String, Value> {
     if !token.identity_policies.is_empty() {
         insert("identity_policies", json!(token.identity_policies));
     }
+    if token.confined {
+        insert("confined", json!(true));
+    }
     if !token.bound_cidrs.is_empty() {
         insert("bound_cidrs", json!(token.bound_cidrs));
     }

@@ -48,7 +48,7 @@ macro_rules! without_heap {
     )*};
 }
 
-without_heap!(u8, u64, usize, AliasOrigin, EntityId);
+without_heap!(bool, u8, u64, usize, AliasOrigin, EntityId);
 
 impl HeapSize for String {
     fn heap_bytes(&self) -> usize {

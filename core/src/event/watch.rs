@@ -12,7 +12,7 @@ use crate::{
     identity,
     lease::{self, LeaseError},
     namespace,
-    policy::{Acl, Operation},
+    policy::{Acl, Operation, PolicySources},
     state::{Event, EventKind, EventSubject},
     token::{
         self, Action, Context, MissingPrivilege, Permit, RequiredAccess, TokenError, TokenTarget,
@@ -85,6 +85,7 @@ struct PayloadReader {
     namespace: Namespace,
     policies: PolicySet,
     entity: Option<EntityId>,
+    is_confined: bool,
 }
 
 impl PayloadReader {
@@ -96,8 +97,16 @@ impl PayloadReader {
 
         context.in_namespace(&self.namespace, |context| {
             let entity = identity::resolve_token_entity(context, self.entity)?;
-            let acls = &context.cache.acls;
-            let acl = acls.acl_for(context.view, &self.policies, entity.as_ref(), context.now)?;
+            let sources = PolicySources {
+                own: &self.policies,
+                entity: entity.as_ref(),
+                is_confined: self.is_confined,
+            };
+
+            let acl = context
+                .cache
+                .acls
+                .acl_for(context.view, sources, context.now)?;
             Ok(acl.for_descendant(relative_path))
         })
     }
@@ -139,6 +148,7 @@ impl WatchFilter {
                     namespace: caller_entry.record().namespace.clone(),
                     policies: caller_entry.record().policies.clone(),
                     entity: caller_entry.record().entity,
+                    is_confined: caller_entry.record().confined,
                 }),
             });
         }

@@ -8,10 +8,10 @@ use std::fmt;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use super::capability::{Capability, Operation};
+use super::capability::{Capability, CapabilitySet, Operation};
 use super::descendant::RulePath;
 use super::pattern::Pattern;
-use super::requirements::Requirements;
+use super::requirements::ListFilter;
 use super::rule::{Grant, Policy};
 use super::rule_set::{MergedRule, RejectedRule, RuleSet};
 use super::template::Identity;
@@ -40,6 +40,9 @@ pub struct Acl {
     has_constraints: bool,
     /// Whether any set has a rejected rule.
     has_rejected: bool,
+    /// The ACL that requests must also pass. Public methods apply it. The methods that return rules
+    /// or grants do not.
+    pub(super) bound: Option<Arc<Acl>>,
 }
 
 /// A pattern, with the merged grants that all of an ACL's policies have on it.
@@ -108,17 +111,18 @@ impl Acl {
             has_constraints: sets.iter().any(|set| set.constrains_parameters),
             has_rejected: sets.iter().any(|set| !set.rejected.is_empty()),
             sets: sets.into(),
+            bound: None,
         }
     }
 
     /// Returns whether no rule has expired since the ACL was compiled.
     pub fn is_current(&self, now: UnixMillis) -> bool {
-        self.expires.is_none_or(|expires| now < expires)
+        self.expires().is_none_or(|expires| now < expires)
     }
 
     /// Returns when the next rule expires.
     pub fn expires(&self) -> Option<UnixMillis> {
-        self.expires
+        self.with_bound().filter_map(|acl| acl.expires).min()
     }
 
     /// Returns whether the deciding rule constrains the parameters of this request. If not, the caller
@@ -126,10 +130,12 @@ impl Acl {
     pub fn constrains_parameters(&self, path: &str, operation: Operation) -> bool {
         !self.root
             && operation.has_parameters()
-            && self.has_constraints
-            && self
-                .grant(path, false)
-                .is_some_and(|grant| !grant.constraints.is_empty())
+            && self.with_bound().any(|acl| {
+                acl.has_constraints
+                    && acl
+                        .grant(path, false)
+                        .is_some_and(|grant| !grant.constraints.is_empty())
+            })
     }
 
     /// Returns what `sys/capabilities` reports for a path: `["root"]`, the sorted capabilities of
@@ -146,16 +152,35 @@ impl Acl {
         if !is_canonical_path(path) {
             return vec![Capability::Deny.as_str()];
         }
-        capability_names(self.grant(path, path.ends_with('/')).as_deref())
+        capability_names(self.granted(path, path.ends_with('/')))
+    }
+
+    /// Returns the capabilities that both this ACL and its bound grant on a path.
+    pub(super) fn granted(&self, path: &str, is_list: bool) -> CapabilitySet {
+        self.with_bound()
+            .map(|acl| acl.grant(path, is_list))
+            .map(|grant| grant.map_or(CapabilitySet::EMPTY, |grant| grant.capabilities))
+            .reduce(CapabilitySet::intersection)
+            .unwrap_or_default()
     }
 
     /// Returns the merged rules that can apply in the namespace of the requests, with their paths as
     /// the policies have them. Returns `None` if the ACL allows everything.
+    ///
+    /// A rule of the bound is reduced to what is granted on its whole pattern, so it is omitted if it
+    /// narrows another rule on only some of its own paths without denying them.
     pub fn effective_rules(&self) -> Option<Vec<EffectiveRule>> {
-        let mut rules = self.merged_rules();
-        for (_, RejectedRule { denial, intended }) in self.rejected_rules() {
-            if intended.has_restrictions() {
-                rules.insert(&denial.pattern, Cow::Borrowed(&denial.grant));
+        let own = self.for_own_namespace();
+        let mut rules = own.reported_rules();
+        for (pattern, limit) in own.bound.iter().flat_map(|bound| bound.reported_rules()) {
+            let granted = rules
+                .remove(pattern)
+                .or_else(|| own.grant(&pattern.to_string(), false));
+
+            if let Some(granted) = granted {
+                rules.insert(pattern, Cow::Owned(granted.limited_to(&limit)));
+            } else if limit.capabilities.grants_nothing() {
+                rules.insert(pattern, limit);
             }
         }
 
@@ -164,10 +189,21 @@ impl Acl {
         let rules = rules.into_iter().map(|(pattern, grant)| EffectiveRule {
             path: pattern.to_string(),
             is_wildcard: !pattern.is_exact(),
-            capabilities: capability_names(Some(&grant)),
+            capabilities: capability_names(grant.capabilities),
             event_types: grant.subscribed_types().cloned().collect(),
         });
         (!self.root).then(|| rules.collect())
+    }
+
+    /// Returns the merged rules, and a denial for each rejected rule that restricts.
+    fn reported_rules(&self) -> BTreeMap<&Pattern, Cow<'_, Grant>> {
+        let mut rules = self.merged_rules();
+        for (_, RejectedRule { denial, intended }) in self.rejected_rules() {
+            if intended.has_restrictions() {
+                rules.insert(&denial.pattern, Cow::Borrowed(&denial.grant));
+            }
+        }
+        rules
     }
 
     /// Returns whether the ACL allows any operation at or under `prefix`.
@@ -178,6 +214,9 @@ impl Acl {
     pub fn allows_any_under(&self, prefix: &str) -> bool {
         if self.root {
             return true;
+        }
+        if self.bound.is_some() {
+            return self.layers().all(|acl| acl.allows_any_under(prefix));
         }
         if self.descendant.is_some() {
             return self
@@ -236,26 +275,41 @@ impl Acl {
     ) -> Result<Option<ListRules<'a>>, ReadError> {
         let prefix = [prefix.trim_end_matches('/'), "/"].concat();
         let normalized = self.normalize(context, &prefix)?;
-        let mut requirements = match normalized.acl.grant(&normalized.path, true) {
-            Some(grant) if !self.root => grant.requirements.clone(),
-            _ => return Ok(None),
-        };
-
-        if let Some(grant) =
-            underlying_list(context, &prefix)?.and_then(|path| self.grant(&path, true))
-        {
-            requirements.merge(&Requirements {
-                page_rows: grant.requirements.page_rows,
-                ..Requirements::default()
-            });
+        let grants = Vec::from_iter(
+            normalized
+                .acl
+                .with_bound()
+                .filter_map(|acl| acl.grant(&normalized.path, true)),
+        );
+        if self.root || grants.is_empty() {
+            return Ok(None);
         }
 
-        let is_restricted = requirements.page_rows.is_some() || requirements.list_filter.is_some();
+        let underlying = underlying_list(context, &prefix)?;
+        let underlying_grants = self
+            .with_bound()
+            .filter_map(|acl| acl.grant(underlying.as_ref()?, true));
+        let page_rows = underlying_grants
+            .filter_map(|grant| grant.requirements.page_rows)
+            .chain(
+                grants
+                    .iter()
+                    .filter_map(|grant| grant.requirements.page_rows),
+            )
+            .min();
+        let filters = Vec::from_iter(
+            grants
+                .iter()
+                .filter_map(|grant| grant.requirements.list_filter.clone()),
+        );
+
+        let is_restricted = page_rows.is_some() || !filters.is_empty();
         Ok(is_restricted.then(|| ListRules {
             acl: self,
             context,
             prefix: normalized.path.to_string(),
-            requirements,
+            page_rows,
+            filters,
         }))
     }
 
@@ -350,13 +404,12 @@ impl Acl {
     }
 }
 
-/// Returns the sorted capabilities of a grant, or `["deny"]` if nothing is granted.
-fn capability_names(grant: Option<&Grant>) -> Vec<&'static str> {
-    match grant {
-        Some(grant) if !grant.capabilities.grants_nothing() => {
-            grant.capabilities.iter().map(Capability::as_str).collect()
-        }
-        _ => vec![Capability::Deny.as_str()],
+/// Returns the sorted names of the capabilities, or `["deny"]` if nothing is granted.
+fn capability_names(capabilities: CapabilitySet) -> Vec<&'static str> {
+    if capabilities.grants_nothing() {
+        vec![Capability::Deny.as_str()]
+    } else {
+        capabilities.iter().map(Capability::as_str).collect()
     }
 }
 
@@ -365,34 +418,36 @@ pub struct ListRules<'a> {
     acl: &'a Acl,
     /// The listed path, with a trailing slash.
     prefix: String,
-    requirements: Requirements,
+    page_rows: Option<NonZeroU32>,
+    /// The filters of the ACL and of its bound.
+    filters: Vec<ListFilter>,
     context: Context<'a>,
 }
 
 impl ListRules<'_> {
     /// Returns the maximum number of names per page.
     pub fn page_rows(&self) -> Option<NonZeroU32> {
-        self.requirements.page_rows
+        self.page_rows
     }
 
     /// Returns whether the response must be filtered.
     pub fn filters_names(&self) -> bool {
-        self.requirements.list_filter.is_some()
+        !self.filters.is_empty()
     }
 
     /// Returns whether `name` may appear in the response. If the rule filters, the caller must be
     /// allowed to read the entry, or to list it if it is a directory.
     pub fn is_visible(&self, name: &str) -> bool {
-        let Some(template) = &self.requirements.list_filter else {
-            return true;
-        };
-        let path = template.render(&self.prefix, name);
         let operation = if name.ends_with('/') {
             Operation::List
         } else {
             Operation::Read
         };
-        self.acl.allows(self.context, &path, operation)
+
+        self.filters.iter().all(|filter| {
+            let path = filter.render(&self.prefix, name);
+            self.acl.allows(self.context, &path, operation)
+        })
     }
 }
 

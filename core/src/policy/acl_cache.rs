@@ -6,16 +6,16 @@
 use std::sync::Arc;
 
 use super::{
-    Acl, Alias, Group, Identity, Policy,
+    Acl, Identity, Policy, PolicySources,
     rule_set::RuleSet,
     stored::{parse_stored, record},
 };
 use crate::{
     cache::{CacheUsage, DerivedCache, HeapSize, allocation_bytes},
     identity::{ResolutionId, ResolvedEntity},
-    state::{AliasRecord, Entities, GroupRecord, ReadError, View},
+    state::{Entities, ReadError, View},
     types::{
-        EntityId, Meta, PolicyName, PolicySet, UnixMillis,
+        EntityId, PolicyName, PolicySet, UnixMillis,
         limits::{ACL_CACHE_BYTES_MAX, POLICY_CACHE_BYTES_MAX},
     },
 };
@@ -84,8 +84,8 @@ pub struct AclCache {
     root: Acl,
     /// The value is `None` for a policy that does not exist.
     policies: DerivedCache<PolicyName, Option<CompiledPolicy>>,
-    /// By a token's own policies and its entity.
-    acls: DerivedCache<(PolicySet, Option<EntityId>), CachedAcl>,
+    /// By a token's own policies, and its entity with whether the token is confined.
+    acls: DerivedCache<(PolicySet, Option<(EntityId, bool)>), CachedAcl>,
 }
 
 impl Default for AclCache {
@@ -99,8 +99,7 @@ impl Default for AclCache {
 }
 
 impl AclCache {
-    /// Returns the ACL for `policies` as of `view` and `now`. If `entity` is given, its policies
-    /// and those of its groups are added, and it fills the templates.
+    /// Returns a token's ACL as of `view` and `now`.
     ///
     /// A missing policy grants nothing. Every policy enters the view's read set, including missing
     /// ones. Only the root namespace has the `root` policy.
@@ -110,53 +109,58 @@ impl AclCache {
     pub fn acl_for(
         &self,
         view: &View<'_>,
-        policies: &PolicySet,
-        entity: Option<&ResolvedEntity>,
+        sources: PolicySources<'_>,
         now: UnixMillis,
     ) -> Result<Acl, ReadError> {
-        if policies.is_root() && view.namespace().is_root() {
+        if sources.own.is_root() && view.namespace().is_root() {
             return Ok(self.root.clone());
         }
 
-        let key = (policies.clone(), entity.map(|entity| entity.record().id));
+        let entity = sources.entity;
+        let owner = entity.map(|entity| (entity.record().id, sources.is_confined));
         let is_usable = |cached: &CachedAcl| {
             cached.entity == entity.map(ResolvedEntity::resolution_id) && cached.acl.is_current(now)
         };
-        let build = || self.build(view, policies, entity, now);
+        let build = || self.build(view, sources, now);
 
+        let key = (sources.own.clone(), owner);
         Ok(self.acls.get(view, key, is_usable, build)?.acl)
     }
 
     fn build(
         &self,
         view: &View<'_>,
-        policies: &PolicySet,
-        entity: Option<&ResolvedEntity>,
+        sources: PolicySources<'_>,
         now: UnixMillis,
     ) -> Result<CachedAcl, ReadError> {
         if self.policies.take_turnover() {
             self.acls.clear();
         }
-
-        let mut names = policies.clone();
-        if let Some(entity) = entity {
+        if let Some(entity) = sources.entity {
             // This keeps the ACL out of the cache while the entity is uncommitted.
             view.depend_on::<Entities>(&entity.record().id);
-            names = names.union(entity.policies());
         }
 
-        let mut compiled = Vec::with_capacity(names.len());
-        for name in names.iter() {
-            compiled.extend(self.policy(view, name, now)?);
-        }
+        let mut own_bytes = 0;
+        let acl = sources.to_acl(|names, identity| {
+            let mut compiled = Vec::with_capacity(names.len());
+            for name in names.iter() {
+                compiled.extend(self.policy(view, name, now)?);
+            }
 
-        let has_templates = compiled.iter().any(|policy| policy.templated.is_some());
-        let identity = entity.filter(|_| has_templates).map(identity);
-        let (acl, own_bytes) = CompiledPolicy::combine(compiled, identity.as_ref(), now);
+            let has_templates = compiled.iter().any(|policy| policy.templated.is_some());
+            let identity = has_templates.then(identity).flatten();
+            let (acl, bytes) = CompiledPolicy::combine(compiled, identity.as_ref(), now);
+            own_bytes += bytes;
+            Ok::<_, ReadError>(acl)
+        })?;
+        if acl.bound.is_some() {
+            own_bytes += allocation_bytes(size_of::<Acl>());
+        }
 
         Ok(CachedAcl {
             acl,
-            entity: entity.map(ResolvedEntity::resolution_id),
+            entity: sources.entity.map(ResolvedEntity::resolution_id),
             own_bytes,
         })
     }
@@ -186,39 +190,5 @@ impl AclCache {
 
     pub(crate) fn take_acl_usage(&self) -> CacheUsage {
         self.acls.take_usage()
-    }
-}
-
-/// Converts an entity to the values that fill policy templates.
-pub(crate) fn identity(resolved: &ResolvedEntity) -> Identity {
-    let to_map = |meta: &Meta| {
-        meta.iter()
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .collect()
-    };
-
-    let alias = |alias: &AliasRecord| {
-        let converted = Alias {
-            id: alias.id.to_string(),
-            name: alias.name.clone(),
-            metadata: to_map(&alias.metadata),
-            custom_metadata: to_map(&alias.custom_metadata),
-        };
-        (alias.mount.clone(), converted)
-    };
-
-    let group = |group: &Arc<GroupRecord>| Group {
-        id: group.id.to_string(),
-        name: group.name.clone(),
-        metadata: to_map(&group.metadata),
-    };
-
-    let entity = resolved.record();
-    Identity {
-        id: entity.id.to_string(),
-        name: entity.name.clone(),
-        metadata: to_map(&entity.metadata),
-        aliases: entity.aliases.iter().map(alias).collect(),
-        groups: resolved.groups().iter().map(group).collect(),
     }
 }

@@ -101,6 +101,12 @@ impl CapabilitySet {
         }
     }
 
+    /// Returns the capabilities that are in both sets.
+    #[must_use]
+    pub const fn intersection(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+
     /// Iterates over the capabilities, sorted by name.
     pub fn iter(self) -> impl Iterator<Item = Capability> {
         let has = move |capability: &Capability| self.contains(*capability);

@@ -118,7 +118,8 @@ impl PathClasses {
 fn compare_patterns(acls: &[Acl]) -> Vec<(Pattern, bool)> {
     let mut grants: BTreeMap<&Pattern, Vec<_>> = BTreeMap::new();
     let mut patterns = Vec::new();
-    for acl in acls {
+    let acls = Vec::from_iter(acls.iter().flat_map(Acl::with_bound));
+    for acl in &acls {
         for (pattern, grant) in acl.merged_rules() {
             grants.entry(pattern).or_default().push(grant);
         }

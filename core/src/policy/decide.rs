@@ -124,6 +124,29 @@ impl Acl {
         operation: Operation,
         parameters: Option<&Parameters<'_>>,
     ) -> Decision<'p> {
+        let own = self.decide_unbounded(path, operation, parameters);
+        let Some(bound) = &self.bound else {
+            return own;
+        };
+
+        let limit = bound.decide_unbounded(path, operation, parameters);
+        let sudo = own.sudo && limit.sudo;
+        let outcome = own.outcome.and_then(|permit| {
+            Ok(Permit {
+                sudo,
+                wrapping: permit.wrapping.intersection(limit.outcome?.wrapping),
+                ..permit
+            })
+        });
+        Decision { outcome, sudo }
+    }
+
+    fn decide_unbounded<'p>(
+        &self,
+        path: &'p str,
+        operation: Operation,
+        parameters: Option<&Parameters<'_>>,
+    ) -> Decision<'p> {
         let deny = |reason, sudo| Decision {
             outcome: Err(reason),
             sudo,

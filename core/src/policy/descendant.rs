@@ -1,7 +1,7 @@
 //! Applies a token's policies in a descendant of its namespace. Queries take paths that are local to
 //! the descendant, such as `kv/app`, and rules name them as `shop/kv/app`.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
 use super::Acl;
 
@@ -26,7 +26,9 @@ impl Acl {
     #[must_use]
     pub fn for_descendant(mut self, relative_path: &str) -> Self {
         if !relative_path.is_empty() {
-            self.descendant = Some([self.descendant_path(), relative_path].concat().into());
+            self.set_descendant(Some(
+                [self.descendant_path(), relative_path].concat().into(),
+            ));
         }
         self
     }
@@ -34,8 +36,15 @@ impl Acl {
     /// Returns the ACL for requests in the namespace that has its policies.
     pub(crate) fn for_own_namespace(&self) -> Self {
         let mut own = self.clone();
-        own.descendant = None;
+        own.set_descendant(None);
         own
+    }
+
+    fn set_descendant(&mut self, path: Option<Arc<str>>) {
+        if let Some(bound) = &mut self.bound {
+            Arc::make_mut(bound).descendant.clone_from(&path);
+        }
+        self.descendant = path;
     }
 
     /// Returns the path from the namespace of the policies to that of the requests.

@@ -17,20 +17,22 @@ pub struct Permissions {
     pub policies: Vec<PolicyName>,
     /// Whether the deciding rule allows no request at all.
     pub is_denied: bool,
-    /// The alternative constraints under which the privileges apply.
-    constraints: Vec<Grant>,
+    /// The alternatives under which the privileges apply. Each has the constraints of an ACL and of
+    /// its bound, unless they are empty.
+    constraints: Vec<Vec<Grant>>,
 }
 
 impl Permissions {
     /// Returns whether parameters, wrapping or list filters limit the privileges.
     pub fn is_constrained(&self) -> bool {
-        !self.constraints.is_empty() && !self.constraints.contains(&Grant::default())
+        !self.constraints.is_empty() && !self.constraints.iter().any(Vec::is_empty)
     }
 
     /// Returns whether a list omits the names that the caller cannot read.
     pub fn filters_names(&self) -> bool {
         self.constraints
             .iter()
+            .flatten()
             .any(|grant| grant.requirements.list_filter.is_some())
     }
 
@@ -64,11 +66,18 @@ impl Acl {
         }
 
         let is_list = path.ends_with('/');
-        let Some(grant) = self.grant(path, is_list) else {
-            return Permissions::default();
+        let grants = Vec::from_iter(self.with_bound().filter_map(|acl| acl.grant(path, is_list)));
+        let is_denied = grants
+            .iter()
+            .any(|grant| grant.capabilities.grants_nothing() || grant.requirements.needs_approval);
+
+        // A bound's denial matters together with other policies, even where no rule grants.
+        let rule = match &self.bound {
+            _ if self.grant(path, is_list).is_some() => self.deciding_rule(path),
+            Some(bound) if is_denied => bound.deciding_rule(path),
+            _ => return Permissions::default(),
         };
 
-        let is_denied = grant.capabilities.grants_nothing() || grant.requirements.needs_approval;
         let mut privileges = self.privileges(path);
         privileges.retain(|name| match Capability::parse(name) {
             _ if is_denied => false,
@@ -76,13 +85,16 @@ impl Acl {
             Some(Capability::List | Capability::Scan) => is_list,
             _ => !is_list,
         });
-        let constraints = (!privileges.is_empty()).then(|| Grant {
+
+        let mut constraints = Vec::from_iter(grants.into_iter().map(|grant| Grant {
             capabilities: CapabilitySet::EMPTY,
             event_types: BTreeSet::new(),
             ..grant.into_owned()
-        });
+        }));
+        constraints.retain(|grant| *grant != Grant::default());
+        constraints.dedup();
+        let constraints = (!privileges.is_empty()).then_some(constraints);
 
-        let rule = self.deciding_rule(path);
         Permissions {
             privileges,
             rule: rule.path,

@@ -1,8 +1,10 @@
 //! Validates and evaluates a policy that is not stored. A draft never enters the ACL cache, so it
 //! cannot affect authorization.
 
+use std::convert::Infallible;
+
 use super::{
-    Acl, CapabilityReport, ManagePolicyError, Policy, ShowCapabilities, WritePolicy,
+    Acl, CapabilityReport, ManagePolicyError, Policy, PolicySources, ShowCapabilities, WritePolicy,
     manage::{require_readable, validate},
     report::reports,
     stored::{is_root_policy, parse_stored, record},
@@ -10,8 +12,8 @@ use super::{
 use crate::{
     hcl::Position,
     state::PolicyRecord,
-    token::{Permit, TokenError, TokenTarget, allowed, lookup_target},
-    types::{PolicySet, limits::EXPLAINED_PATHS_MAX},
+    token::{Permit, TokenEntry, TokenError, TokenTarget, allowed, lookup_target},
+    types::{PolicyName, PolicySet, limits::EXPLAINED_PATHS_MAX},
 };
 
 /// An error or a warning about a draft. It has no `Debug`, because the message may quote the draft.
@@ -51,18 +53,25 @@ pub fn check_draft(
     }
 
     let context = permit.context();
-    let mut stored = others.clone();
-    let mut template_values = None;
-    if !matches!(target, TokenTarget::Caller) {
-        let entry = lookup_target(permit, target)?;
-        if entry.record().namespace != *context.namespace() {
-            return Err(ManagePolicyError::OtherNamespace);
-        }
-
-        stored =
-            PolicySet::union_all([others, &entry.record().policies, &entry.identity_policies()]);
-        template_values = entry.identity();
+    let entry = match target {
+        TokenTarget::Caller => None,
+        _ => Some(lookup_target(permit, target)?),
+    };
+    if entry
+        .as_ref()
+        .is_some_and(|entry| entry.namespace() != context.namespace())
+    {
+        return Err(ManagePolicyError::OtherNamespace);
     }
+
+    let token = entry.as_ref().map(TokenEntry::policy_sources);
+    let own = PolicySet::union_all([others].into_iter().chain(token.map(|token| token.own)));
+    let sources = PolicySources {
+        own: &own,
+        entity: token.and_then(|token| token.entity),
+        is_confined: token.is_some_and(|token| token.is_confined),
+    };
+    let stored = sources.all();
     require_readable(permit, context.namespace(), &stored)?;
 
     let policy = match validate(context.view, draft) {
@@ -95,8 +104,16 @@ pub fn check_draft(
 
     // A token's policies are merged in this order.
     policies.sort_by(|one, other| one.name().cmp(&other.name()));
-    let policies: Vec<_> = policies.iter().collect();
-    let acl = Acl::compile(&policies, template_values.as_ref(), context.now);
+    let Ok(acl) = sources.to_acl(|names, identity| {
+        // A draft that replaces none of the policies is added to the token's own.
+        let applies = |name: &PolicyName| names.contains(name) || !stored.contains(name);
+        let policies = policies
+            .iter()
+            .filter(|one| one.name().is_some_and(applies));
+
+        let acl = Acl::compile(&Vec::from_iter(policies), identity().as_ref(), context.now);
+        Ok::<_, Infallible>(acl)
+    });
 
     Ok(DraftReport {
         error: None,

@@ -27,12 +27,25 @@ pub struct DecidingRule {
 }
 
 impl Acl {
-    /// Returns the rule that decides on `path`. Accepts the same paths as [`Acl::capabilities`].
+    /// Returns the rule that decides on `path`, which is the bound's if that takes a capability away.
+    /// Accepts the same paths as [`Acl::capabilities`].
     pub fn deciding_rule(&self, path: &str) -> DecidingRule {
-        self.describe_rule(path.trim_start_matches('/'), path.ends_with('/'))
+        let is_list = path.ends_with('/');
+        let path = path.trim_start_matches('/');
+        let own = self.describe_rule(path, is_list);
+
+        match &self.bound {
+            Some(bound)
+                if !own.capabilities.grants_nothing()
+                    && self.granted(path, is_list) != own.capabilities =>
+            {
+                bound.describe_rule(path, is_list)
+            }
+            _ => own,
+        }
     }
 
-    /// Returns the rule that decides on `operation` at `path`.
+    /// Returns the rule that decides on `operation` at `path`, in one of the [layers](Self::layers).
     pub(crate) fn rule_for_operation(&self, path: &str, operation: Operation) -> DecidingRule {
         if operation.is_list() && !path.ends_with('/') {
             self.describe_rule(&[path, "/"].concat(), true)
@@ -76,7 +89,7 @@ impl Acl {
         }
     }
 
-    /// Describes the parameter that violates the deciding rule.
+    /// Describes the parameter that violates the deciding rule, in one of the layers.
     pub(crate) fn rejected_parameter(
         &self,
         path: &str,

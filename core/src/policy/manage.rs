@@ -354,8 +354,7 @@ pub fn capabilities(
     let context = permit.context();
     let home = &entry.record().namespace;
     if explain {
-        let policies = entry.record().policies.union(&entry.identity_policies());
-        require_readable(permit, home, &policies)?;
+        require_readable(permit, home, &entry.policy_sources().all())?;
     }
 
     let acl = context.in_namespace(home, |context| entry.acl(context))?;

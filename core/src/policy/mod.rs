@@ -25,10 +25,14 @@
 //! compared byte by byte, without percent-decoding. [`Acl::normalize`] first handles the names that
 //! are case-insensitive.
 //!
+//! **Bounds.** Policies that restrict a token without granting to it form a second ACL; see
+//! [`Acl::bounded_by`].
+//!
 //! **Namespaces.** A rule's path is relative to its policy's namespace; see [`Acl::for_descendant`].
 
 mod acl;
 mod acl_cache;
+mod bound;
 mod builtin;
 mod capability;
 mod classes;
@@ -52,6 +56,7 @@ mod report;
 mod requirements;
 mod rule;
 mod rule_set;
+mod sources;
 mod stored;
 mod stricter_routes;
 mod subscriptions;
@@ -65,7 +70,6 @@ mod tests;
 
 pub use acl::{Acl, EffectiveRule, ListRules};
 pub use acl_cache::AclCache;
-pub(crate) use acl_cache::identity as template_identity;
 pub use builtin::{DEFAULT_POLICY_TEXT, RESPONSE_WRAPPING_POLICY_TEXT};
 pub use capability::{Capability, CapabilitySet, Operation};
 pub use classes::PathClasses;
@@ -87,6 +91,8 @@ pub use parameters::{
 pub use parse::{decode_base64, fmt, parse, parse_base64};
 pub use report::CapabilityReport;
 pub use rule::Policy;
+pub use sources::PolicySources;
+pub(crate) use sources::identity as template_identity;
 pub use stored::{exists, policy_key};
 pub use stricter_routes::{STRICTER_ROUTES, StricterRoute};
 pub use system_paths::{authorized_path, is_limited_to_own_leases, is_sudo_path, requires_sudo};

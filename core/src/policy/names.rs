@@ -165,7 +165,11 @@ impl Acl {
             |set: &RuleSet| set.with_capitals().next().is_some() || !set.rejected.is_empty();
         let depends_on_case = !self.root
             && NameInPath::is_possible(path)
-            && (has_capitals(path) || self.rule_sets().any(has_other_spellings));
+            && (has_capitals(path)
+                || self
+                    .with_bound()
+                    .flat_map(Self::rule_sets)
+                    .any(has_other_spellings));
         let name = if depends_on_case {
             NameInPath::find(context, path)?
         } else {
@@ -182,8 +186,21 @@ impl Acl {
 
     pub(super) fn normalize_name(&self, name: NameInPath, path: &str) -> Normalized<'static> {
         let path = name.normalize(path);
+        let mut acl = self.normalize_rules(name, &path);
+        if let Some(bound) = &self.bound {
+            acl = acl.bounded_by(bound.normalize_rules(name, &path));
+        }
+
+        Normalized {
+            acl: Cow::Owned(acl),
+            path: Cow::Owned(path),
+        }
+    }
+
+    /// Returns the normalized rules that can decide on a normalized path.
+    fn normalize_rules(&self, name: NameInPath, path: &str) -> Self {
         let name = name.below(self.descendant_path());
-        let rule_path = self.rule_path(&path);
+        let rule_path = self.rule_path(path);
 
         // A list looks its path up with and without a trailing slash.
         let trimmed = rule_path.as_str().trim_end_matches('/');
@@ -210,10 +227,6 @@ impl Acl {
             rules
         });
 
-        let acl = Self::from_sets(vec![Arc::new(set)], self.root);
-        Normalized {
-            acl: Cow::Owned(acl.for_descendant(self.descendant_path())),
-            path: Cow::Owned(path),
-        }
+        Self::from_sets(vec![Arc::new(set)], self.root).for_descendant(self.descendant_path())
     }
 }

@@ -12,6 +12,7 @@ use super::wrapping::WrappingBounds;
 use crate::cache::HeapSize;
 use crate::hcl::Position;
 use crate::state::TemplateOptions;
+use crate::token::matches_glob;
 use crate::types::{PolicyName, UnixMillis};
 
 /// A parsed policy, or the built-in `root` policy.
@@ -182,6 +183,24 @@ impl Grant {
             || !other
                 .subscribed_types()
                 .all(|pattern| self.event_types.contains(pattern))
+    }
+
+    /// Returns the capabilities and event types that `limit` also grants, without constraints.
+    pub fn limited_to(&self, limit: &Self) -> Self {
+        let covered = |one: &Self, other: &Self| {
+            let is_covered = |pattern: &&String| {
+                other
+                    .subscribed_types()
+                    .any(|wider| matches_glob(wider, pattern))
+            };
+            Vec::from_iter(one.subscribed_types().filter(is_covered).cloned())
+        };
+
+        Self {
+            capabilities: self.capabilities.intersection(limit.capabilities),
+            event_types: BTreeSet::from_iter([covered(self, limit), covered(limit, self)].concat()),
+            ..Self::default()
+        }
     }
 
     /// Merges the grant of another rule on the same path.

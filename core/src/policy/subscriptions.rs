@@ -1,7 +1,7 @@
 //! The `subscribe` capability and `subscribe_event_types`. An event is allowed only if the deciding
 //! rule of its path has both the capability and a pattern that matches the event's type.
 
-use std::collections::BTreeSet;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use super::{Acl, Capability, Policy, rule::Grant};
 use crate::token::matches_glob;
@@ -42,9 +42,10 @@ impl Acl {
         let matches = |pattern: &String| matches_glob(pattern, event_type);
         is_canonical_path(path)
             && (self.root
-                || self
-                    .grant(path, false)
-                    .is_some_and(|grant| grant.subscribed_types().any(matches)))
+                || self.with_bound().all(|acl| {
+                    acl.grant(path, false)
+                        .is_some_and(|grant| grant.subscribed_types().any(matches))
+                }))
     }
 
     /// Returns everything that is granted on `path`, for comparing two ACLs: the
@@ -58,7 +59,10 @@ impl Acl {
             .map(str::to_owned)
             .collect();
         if privileges.contains(Capability::Subscribe.as_str()) {
-            let grant = self.grant(path, false);
+            let grant = self
+                .with_bound()
+                .filter_map(|acl| acl.grant(path, false))
+                .reduce(|grant, limit| Cow::Owned(grant.limited_to(&limit)));
             let patterns = grant.iter().flat_map(|grant| grant.subscribed_types());
             privileges.extend(patterns.map(|pattern| format!("subscribe({pattern})")));
         }

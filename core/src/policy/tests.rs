@@ -1,5 +1,6 @@
 //! Policy tests: individual cases, and comparison with an unindexed reference implementation.
 
+mod bounds;
 mod classes;
 mod decide;
 mod format;

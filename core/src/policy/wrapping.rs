@@ -27,6 +27,14 @@ impl WrappingBounds {
         matches!((self.min, self.max), (Some(min), Some(max)) if max < min)
     }
 
+    /// Returns the bounds that allow a TTL only if both do.
+    pub(super) fn intersection(self, other: Self) -> Self {
+        Self {
+            min: self.min.max(other.min),
+            max: self.merge(other).max,
+        }
+    }
+
     /// Merges the bounds of two rules, taking the shorter minimum and the shorter maximum.
     pub(super) fn merge(self, other: Self) -> Self {
         let shorter = |a: Option<Ttl>, b: Option<Ttl>| match (a, b) {

@@ -174,6 +174,7 @@ prop_compose! {
             namespace: Namespace::ROOT,
             accessor: Some(Accessor::issue(&mut TestRandom::new(seed))),
             creators: vec![crate::types::EntityId::issue(&mut TestRandom::new(seed)); (seed % 3) as usize],
+            confined: seed % 2 == 0,
             ancestors,
             policies: PolicySet::parse(policies.iter().map(String::as_str)).unwrap(),
             path,
@@ -557,6 +558,7 @@ fn no_canary_is_stored_in_plaintext() {
         entity: None,
         login: None,
         creators: Vec::new(),
+        confined: false,
     };
     let token = barrier.token_hash(&id);
     let hash = barrier.accessor_hash(&accessor);
@@ -637,6 +639,7 @@ fn stored_encoding_is_stable() {
         entity: None,
         login: None,
         creators: Vec::new(),
+        confined: false,
     };
     assert_eq!(
         hex::encode(Tokens::encode(&record)),

@@ -66,6 +66,8 @@ pub struct TokenRecord {
     pub bound_cidrs: Cidrs,
     /// The token's entity, which may have been disabled or deleted.
     pub entity: Option<EntityId>,
+    /// Whether the policies of the entity and its groups only restrict the token.
+    pub confined: bool,
     /// The login that issued the token.
     pub login: Option<LoginRecord>,
     /// The other entities whose tokens created this one, directly or through further tokens, oldest
@@ -153,6 +155,7 @@ impl Table for Tokens {
             role: value.role.as_ref().map(|role| role.as_str().to_owned()),
             bound_cidrs: value.bound_cidrs.to_strings().collect(),
             entity: value.entity.map(|id| id.as_bytes().to_vec()),
+            confined: value.confined,
             login: value.login.as_ref().map(login),
             creators: value
                 .creators
@@ -204,6 +207,7 @@ impl Table for Tokens {
             role: decode_role(plain.role.as_deref())?,
             bound_cidrs: Cidrs::parse(plain.bound_cidrs.iter().map(String::as_str)).ok()?,
             entity: decode_entity(plain.entity.as_deref())?,
+            confined: plain.confined,
             login: match plain.login {
                 None => None,
                 Some(mut login) => Some(LoginRecord {

@@ -3,6 +3,8 @@
 //! Every operation requires a [`Permit`], the proof that policies allow it, and only
 //! [`authorize`] creates one.
 
+use std::borrow::Cow;
+
 use super::{
     Action, CallerToken, Context, Denial, MissingPrivilege, RequiredAccess, TokenEntry, TokenError,
 };
@@ -55,11 +57,21 @@ impl<A: Action> Permit<'_, A> {
     /// Describes the rule that allowed the action, if the caller may read the rule's policies.
     pub(crate) fn visible_rule(&self) -> Option<String> {
         let acl = self.caller.entry.acl(self.context).ok()?;
-        let access = self.action.required_access();
+        let access = self.action.required_access().root_protected();
 
-        Denial::new(self.context, &acl, &access, None, DenyReason::Sudo, false)
-            .ok()?
-            .visible_explanation()
+        // The rule that lacks `sudo` can be the bound's.
+        let layer = denying_layer(self.context, &acl, &access).ok()?;
+        Denial::new(
+            self.context,
+            &acl,
+            &layer,
+            &access,
+            None,
+            DenyReason::Sudo,
+            false,
+        )
+        .ok()?
+        .visible_explanation()
     }
 }
 
@@ -104,10 +116,15 @@ pub fn authorize_here_or_at_home<'a, A: Action>(
     action: A,
 ) -> Result<Permit<'a, A>, TokenError> {
     let (caller, acl) = current_caller_and_acl(context, caller)?;
-    let (reason, _) = evaluate(context, &acl, &action.required_access())?;
+    let mut reasons = Vec::new();
+    for layer in acl.layers() {
+        reasons.extend(evaluate_layer(context, &layer, &action.required_access())?.0);
+    }
 
     let entry = caller.entry();
-    if matches!(reason, Some(DenyReason::NoRule | DenyReason::Operation))
+    let is_undecided = |reason| matches!(reason, &DenyReason::NoRule | &DenyReason::Operation);
+    if !reasons.is_empty()
+        && reasons.iter().all(is_undecided)
         && context.in_namespace(entry.namespace(), |home| is_allowed(home, entry, &action))?
     {
         return Ok(Permit {
@@ -175,7 +192,8 @@ fn permit<'a, A: Action>(
     let (reason, sudo) = evaluate(request, acl, &access)?;
     if let Some(reason) = reason {
         let accessor = caller.entry().record().accessor.clone();
-        let denial = Denial::new(request, acl, &access, accessor, reason, sudo)?;
+        let layer = denying_layer(request, acl, &access)?;
+        let denial = Denial::new(request, acl, &layer, &access, accessor, reason, sudo)?;
         return Err(TokenError::NotGranted(Box::new(denial)));
     }
     drop(access);
@@ -261,8 +279,35 @@ fn constrained_parameters<'a>(
         .then(|| context.parameters.parameters())
 }
 
-/// Returns the reason for denial, if any, and whether the caller has `sudo` on the path.
+/// Returns the reason for denial, if any, and whether the caller has `sudo` on the path. Each layer
+/// decides separately, so that a fallback in one cannot bypass a restriction in the other.
 fn evaluate(
+    context: Context<'_>,
+    acl: &Acl,
+    access: &RequiredAccess<'_>,
+) -> Result<(Option<DenyReason>, bool), ReadError> {
+    acl.layers()
+        .try_fold((None, true), |(reason, sudo), layer| {
+            let (own_reason, own_sudo) = evaluate_layer(context, &layer, access)?;
+            Ok((reason.or(own_reason), sudo && own_sudo))
+        })
+}
+
+/// Returns the first layer that denies the access, or else the granting one.
+fn denying_layer<'a>(
+    context: Context<'_>,
+    acl: &'a Acl,
+    access: &RequiredAccess<'_>,
+) -> Result<Cow<'a, Acl>, ReadError> {
+    for layer in acl.layers() {
+        if evaluate_layer(context, &layer, access)?.0.is_some() {
+            return Ok(layer);
+        }
+    }
+    Ok(acl.unbounded())
+}
+
+fn evaluate_layer(
     context: Context<'_>,
     acl: &Acl,
     access: &RequiredAccess<'_>,

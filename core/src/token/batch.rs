@@ -31,6 +31,9 @@ const FORMAT: u32 = 1;
 /// Format version outside the root namespace. Releases without namespaces reject it. In [`FORMAT`],
 /// they ignore the namespace, and give the token the root's policies.
 const NAMESPACED_FORMAT: u32 = 2;
+/// Format version of a confined token, in any namespace. Earlier releases reject it. They would
+/// ignore a new field, and give the token its entity's policies.
+const CONFINED_FORMAT: u32 = 3;
 /// Maximum size of a batch token's plaintext.
 const PLAIN_BYTES_MAX: usize = BATCH_SEALED_BYTES_MAX - BATCH_OVERHEAD_BYTES;
 
@@ -176,7 +179,9 @@ fn encode(
     created_revision: u64,
     version: ClusterVersion,
 ) -> proto::BatchToken {
-    let format = if record.namespace.is_root() || version < ClusterVersion::V9 {
+    let format = if record.confined {
+        CONFINED_FORMAT
+    } else if record.namespace.is_root() || version < ClusterVersion::V9 {
         FORMAT
     } else {
         NAMESPACED_FORMAT
@@ -208,7 +213,7 @@ fn decode(bytes: &[u8]) -> Option<(TokenRecord, u64)> {
     let plain = proto::BatchToken::decode(bytes).ok()?;
     let namespace = Namespace::from_proto(plain.namespace.as_ref())?;
     match plain.format {
-        FORMAT => {}
+        FORMAT | CONFINED_FORMAT => {}
         NAMESPACED_FORMAT if !namespace.is_root() => {}
         _ => return None,
     }
@@ -239,6 +244,7 @@ fn decode(bytes: &[u8]) -> Option<(TokenRecord, u64)> {
         entity: decode_entity(plain.entity.as_deref())?,
         login: None,
         creators: Vec::new(),
+        confined: plain.format == CONFINED_FORMAT,
     };
 
     Some((record, plain.created_revision))
@@ -275,6 +281,7 @@ mod tests {
             entity: None,
             login: None,
             creators: Vec::new(),
+            confined: false,
         };
         let plain = encode(&record, 5, ClusterVersion::V9).encode_to_vec();
         let expected_hex = format!(
@@ -311,9 +318,20 @@ mod tests {
             hex::encode(&plain),
             expected_hex.replacen("0801", "0802", 1)
         );
-        assert_eq!(decode(&plain), Some((in_tenant, 5)));
+        assert_eq!(decode(&plain), Some((in_tenant.clone(), 5)));
 
-        for (format, namespace) in [(2, None), (3, Some(stored))] {
+        let confined = TokenRecord {
+            confined: true,
+            ..in_tenant
+        };
+        let plain = encode(&confined, 5, ClusterVersion::V10).encode_to_vec();
+        assert_eq!(
+            hex::encode(&plain),
+            expected_hex.replacen("0801", "0803", 1)
+        );
+        assert_eq!(decode(&plain), Some((confined, 5)));
+
+        for (format, namespace) in [(2, None), (4, Some(stored))] {
             let invalid = proto::BatchToken {
                 format,
                 namespace,

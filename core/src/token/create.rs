@@ -4,6 +4,7 @@
 //! Creating a token in a descendant namespace requires `sudo`. That token inherits neither policies
 //! nor an entity, because their names and IDs mean something else there.
 
+mod confinement;
 mod effective;
 mod entity_alias;
 
@@ -175,6 +176,9 @@ pub fn create(
             .clone()
             .filter(|_| !no_parent && is_local(permit)),
     };
+    let confined = entity.is_some()
+        && request.entity_alias.is_none()
+        && confinement::is_confined(context, parent, &request, role, &mut warnings);
 
     let record = TokenRecord {
         namespace: context.namespace().clone(),
@@ -197,6 +201,7 @@ pub fn create(
         bound_cidrs: bound_cidrs(permit, &request, role)?,
         meta: request.meta,
         entity: entity.as_ref().map(|entity| entity.record().id),
+        confined,
         login: None,
         creators: creators(context, parent, entity.as_ref()),
     };
@@ -234,6 +239,7 @@ pub fn create_root(
         entity: None,
         login: None,
         creators: Vec::new(),
+        confined: false,
     };
 
     plan_token(context, id, record, None, Vec::new(), random)

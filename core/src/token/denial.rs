@@ -42,15 +42,17 @@ pub struct Denial {
 }
 
 impl Denial {
+    /// `layer` is the layer of the caller's `acl` that denies.
     pub(super) fn new(
         context: Context<'_>,
         acl: &Acl,
+        layer: &Acl,
         access: &RequiredAccess<'_>,
         accessor: Option<Accessor>,
         reason: DenyReason,
         sudo: bool,
     ) -> Result<Self, ReadError> {
-        let normalized = acl.normalize(context, &access.path)?;
+        let normalized = layer.normalize(context, &access.path)?;
         let rule = normalized
             .acl
             .rule_for_operation(&normalized.path, access.operation);

@@ -13,7 +13,7 @@ use crate::{
     barrier::{NameChain, TokenHash},
     cache::DecodedToken,
     identity::{self, ResolvedEntity},
-    policy::{Acl, Identity, template_identity},
+    policy::{Acl, Identity, PolicySources, template_identity},
     state::{
         EntityTombstones, ReadError, Row, TokenPathTombstones, TokenRecord, Tokens, Tombstones,
         ViewId,
@@ -125,16 +125,19 @@ impl TokenEntry {
         &self.ancestors
     }
 
-    /// Returns the policies that the token gets from its entity and groups.
-    pub(crate) fn identity_policies(&self) -> PolicySet {
-        let entity = self.entity.as_ref();
-        entity.map_or_else(PolicySet::default, |entity| entity.policies().clone())
+    /// Returns everything that gives the token its policies.
+    pub fn policy_sources(&self) -> PolicySources<'_> {
+        PolicySources {
+            own: &self.record.policies,
+            entity: self.entity.as_ref(),
+            is_confined: self.record.confined,
+        }
     }
 
     /// Iterates over the policies that the token gets from its entity and groups.
     pub fn entity_policies(&self) -> impl Iterator<Item = &PolicyName> {
-        let entity = self.entity.iter();
-        entity.flat_map(|entity| entity.policies().iter())
+        let policies = self.policy_sources().identity_policies();
+        policies.into_iter().flat_map(PolicySet::iter)
     }
 
     /// Returns the values that fill identity templates, if the token has an entity.
@@ -153,12 +156,9 @@ impl TokenEntry {
         };
 
         let acl = context.in_namespace(self.namespace(), |home| {
-            home.cache.acls.acl_for(
-                home.view,
-                &self.record.policies,
-                self.entity.as_ref(),
-                home.now,
-            )
+            home.cache
+                .acls
+                .acl_for(home.view, self.policy_sources(), home.now)
         })?;
         Ok(acl.for_descendant(relative_path))
     }

@@ -216,6 +216,7 @@ impl<'a> AdmittedLogin<'a> {
             bound_cidrs: params.bound_cidrs,
             entity: Some(entity.record().id),
             creators: Vec::new(),
+            confined: false,
             login: is_service.then(|| LoginRecord {
                 mount: mount.id,
                 alias: alias.to_owned(),

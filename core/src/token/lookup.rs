@@ -61,6 +61,8 @@ pub struct TokenInfo {
     pub entity: Option<EntityId>,
     /// Additional policies from the token's entity.
     pub identity_policies: PolicySet,
+    /// Whether the policies of the token's entity only restrict it.
+    pub confined: bool,
     /// The entities of ancestor namespaces that can block the token. Only a scan returns them.
     pub ancestor_entities: Vec<EntityId>,
 }
@@ -93,7 +95,12 @@ impl TokenInfo {
             role: record.role,
             bound_cidrs: record.bound_cidrs,
             entity: record.entity,
-            identity_policies: entry.identity_policies(),
+            identity_policies: entry
+                .policy_sources()
+                .identity_policies()
+                .cloned()
+                .unwrap_or_default(),
+            confined: record.confined,
             ancestor_entities: Vec::new(),
         }
     }

@@ -1,6 +1,7 @@
 //! Tests of the token operations: single scenarios, races, and random operations checked against a
 //! naive model.
 
+mod confinement;
 mod diagnostics;
 mod entity_aliases;
 mod entity_revocation;

@@ -248,6 +248,7 @@ mod tests {
             entity: None,
             login: None,
             creators: Vec::new(),
+            confined: false,
         }
     }
 

@@ -184,6 +184,7 @@ fn wrapping_token_record(
         entity: None,
         login: None,
         creators: Vec::new(),
+        confined: false,
     }
 }
 

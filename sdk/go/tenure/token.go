@@ -17,8 +17,11 @@ type TokenInfo struct {
 	Policies []string
 	// IdentityPolicies are the further policies that the token gets from its entity.
 	IdentityPolicies []string
-	EntityID         string
-	Metadata         map[string]string
+	// Confined is set if the policies of the token's entity restrict it, but grant it nothing. Only
+	// lookups set it.
+	Confined bool
+	EntityID string
+	Metadata map[string]string
 	// TTL is the remaining time, unless NeverExpires is set.
 	TTL          time.Duration
 	NeverExpires bool
@@ -177,5 +180,6 @@ func fromLookupResponse(response interface{ GetToken() *tenurev1.TokenInfo }, er
 		Type: token.Type, NumUses: token.NumUses,
 	})
 	info.AncestorExpireTime = optionalTime(token.AncestorExpireTime)
+	info.Confined = token.Confined
 	return info, nil
 }

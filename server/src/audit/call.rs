@@ -195,7 +195,7 @@ impl AuditCollector {
                 let rule = acl
                     .as_ref()
                     .and_then(|acl| acl.normalize(context, &path).ok())
-                    .map(|found| found.acl.deciding_rule(&found.path));
+                    .map(|found| found.acl.unbounded().deciding_rule(&found.path));
                 (Some(access.operation), rule)
             }
             Err(error) => match &error.denial {

@@ -88,6 +88,7 @@ pub(super) fn info(info: TokenInfo) -> v1::TokenInfo {
         r#type: kind(&info),
         policies: policies(&info.policies),
         identity_policies: policies(&info.identity_policies),
+        confined: info.confined,
         namespace_path: info.namespace.path().to_owned(),
         path: info.path.clone(),
         meta: info
@@ -122,6 +123,7 @@ pub(super) fn summary(info: TokenInfo) -> v1::TokenSummary {
         parent_accessor: accessor(info.parent.as_ref()),
         display_name: info.display_name.as_str().to_owned(),
         policies: policies(&info.policies),
+        confined: info.confined,
         namespace_path: info.namespace.path().to_owned(),
         path: info.path.clone(),
         role: role(&info),
@@ -155,6 +157,7 @@ pub(super) fn groups(tokens: &[TokenInfo]) -> Vec<v1::TokenGroup> {
             role,
             token.namespace.path(),
             &token.ancestor_entities,
+            token.confined,
         );
 
         let (count, expires) = groups.entry(key).or_insert((0, token.expiry.at()));
@@ -166,19 +169,19 @@ pub(super) fn groups(tokens: &[TokenInfo]) -> Vec<v1::TokenGroup> {
 
     groups
         .into_iter()
-        .map(
-            |((entity_id, policies, path, role, namespace, ancestors), (count, expires))| {
-                v1::TokenGroup {
-                    policies,
-                    entity_id,
-                    path,
-                    role,
-                    count,
-                    namespace_path: namespace.to_owned(),
-                    ancestor_entity_ids: ancestors.iter().map(ToString::to_string).collect(),
-                    expire_time: expires.map(timestamp),
-                }
-            },
-        )
+        .map(|(key, (count, expires))| {
+            let (entity_id, policies, path, role, namespace, ancestors, confined) = key;
+            v1::TokenGroup {
+                policies,
+                entity_id,
+                path,
+                role,
+                count,
+                namespace_path: namespace.to_owned(),
+                ancestor_entity_ids: ancestors.iter().map(ToString::to_string).collect(),
+                expire_time: expires.map(timestamp),
+                confined,
+            }
+        })
         .collect()
 }

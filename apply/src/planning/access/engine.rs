@@ -71,24 +71,43 @@ impl Parsed {
     }
 }
 
+/// How a token uses one of its policies.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Usage {
+    /// The values of the policy's variables.
+    pub values: Vec<Option<String>>,
+    /// Whether the policy grants to the token, or only restricts it.
+    is_granting: bool,
+}
+
+/// The names of a token's policies, each with its usage. Within one world, it determines the ACL.
+pub(super) type AclKey = Vec<(String, Usage)>;
+
 /// A token's policies in one world. A disabled token has none.
 #[derive(Default)]
 pub(super) struct Resolved {
-    /// Each policy that exists, with the values of its variables.
-    pub policies: BTreeMap<String, (Rc<Parsed>, Vec<Option<String>>)>,
+    /// Each policy that exists.
+    pub policies: BTreeMap<String, (Rc<Parsed>, Usage)>,
     identity: Identity,
 }
 
 impl Resolved {
+    pub fn acl_key(&self) -> AclKey {
+        self.policies
+            .iter()
+            .map(|(name, (_, usage))| (name.clone(), usage.clone()))
+            .collect()
+    }
+
     /// Returns the policies of both tokens that do not have the same rules in the other one.
     pub fn changed<'r>(&'r self, other: &'r Self) -> impl Iterator<Item = &'r Rc<Parsed>> {
         [(self, other), (other, self)]
             .into_iter()
             .flat_map(|(one, other)| {
-                one.policies.iter().filter_map(|(name, (parsed, values))| {
+                one.policies.iter().filter_map(|(name, (parsed, usage))| {
                     let same = other.policies.get(name);
                     let is_same =
-                        same.is_some_and(|same| Rc::ptr_eq(parsed, &same.0) && *values == same.1);
+                        same.is_some_and(|same| Rc::ptr_eq(parsed, &same.0) && *usage == same.1);
                     (!is_same).then_some(parsed)
                 })
             })
@@ -256,7 +275,11 @@ impl<'a> Engine<'a> {
                 .iter()
                 .map(|variable| token::value(&identity, variable))
                 .collect();
-            (name.clone(), (parsed, values))
+            let usage = Usage {
+                values,
+                is_granting: token.is_granted(name),
+            };
+            (name.clone(), (parsed, usage))
         });
         Resolved {
             policies: policies.collect(),
@@ -266,14 +289,23 @@ impl<'a> Engine<'a> {
 
     /// Returns `None` if the limit on the work is reached.
     pub(super) fn compile(&self, token: &Resolved, time: UnixMillis) -> Option<Acl> {
-        let policies: Vec<_> = token
-            .policies
-            .values()
-            .map(|(parsed, _)| &parsed.policy)
-            .collect();
-        let rules: usize = policies.iter().map(|policy| policy.rule_count()).sum();
-        self.spend(1 + rules * STEPS_PER_RULE)
-            .then(|| Acl::compile(&policies, Some(&token.identity), time))
+        let compile = |is_selected: fn(&Usage) -> bool| {
+            let selected = token
+                .policies
+                .values()
+                .filter(|(_, usage)| is_selected(usage));
+            let policies = Vec::from_iter(selected.map(|(parsed, _)| &parsed.policy));
+
+            let rules: usize = policies.iter().map(|policy| policy.rule_count()).sum();
+            self.spend(1 + rules * STEPS_PER_RULE)
+                .then(|| Acl::compile(&policies, Some(&token.identity), time))
+        };
+
+        let all = compile(|_| true)?;
+        if token.policies.values().all(|(_, usage)| usage.is_granting) {
+            return Some(all);
+        }
+        Some(compile(|usage| usage.is_granting)?.bounded_by(all))
     }
 
     pub(super) fn permissions(&self, acl: &Acl, path: &str) -> Permissions {

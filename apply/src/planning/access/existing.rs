@@ -31,8 +31,14 @@ pub(super) fn label(group: &TokenGroup, tally: &Tally, entity: Option<&Principal
     let owner = entity
         .map(|entity| format!(" of {}", entity.label))
         .unwrap_or_default();
+    let confined = if group.is_confined {
+        "confined to "
+    } else {
+        ""
+    };
+
     format!(
-        "{}{owner} (policies {}; {})",
+        "{}{owner} ({confined}policies {}; {})",
         tally.noun(),
         group.policies.join(", "),
         tally.lifetime()
@@ -102,8 +108,9 @@ impl Comparison<'_> {
                     index
                 }
             });
+            let kind = (group.entity_id.is_empty(), group.is_confined);
             let cohort = cohorts
-                .entry((owner, group.entity_id.is_empty(), Vec::from_iter(policies)))
+                .entry((owner, kind, Vec::from_iter(policies)))
                 .or_insert_with(|| Cohort {
                     first: group,
                     entity,
@@ -145,14 +152,20 @@ impl Comparison<'_> {
     fn existing(&self, group: &TokenGroup, entity: Option<usize>) -> Tokens {
         let Some(entity) = entity else {
             // An entity that is newer than the snapshot can have any values.
-            let mut token = Token::existing(&group.policies, None);
+            let mut token = Token::existing(&group.policies, None, false);
             token.is_existing = group.entity_id.is_empty();
             return vec![Some(token); 2];
         };
 
         self.tokens[entity]
             .iter()
-            .map(|part| Some(Token::existing(&group.policies, Some(part.as_ref()?))))
+            .map(|part| {
+                Some(Token::existing(
+                    &group.policies,
+                    Some(part.as_ref()?),
+                    group.is_confined,
+                ))
+            })
             .collect()
     }
 

@@ -223,7 +223,7 @@ impl<'e> Holders<'e> {
             let entity = self.entities.get(group.entity_id.as_str()).copied();
             if is_selected(group, entity) {
                 let (_, _, sum) = merged
-                    .entry((&group.entity_id, &group.policies))
+                    .entry((&group.entity_id, &group.policies, group.is_confined))
                     .or_insert((group, entity, Tally::default()));
                 sum.add(tally);
             }
@@ -232,8 +232,8 @@ impl<'e> Holders<'e> {
         merged.into_values().map(|(group, entity, tally)| {
             let principal = entity.map(|index| &self.principals.all[index]);
             let is_unknown = entity.is_none() && !group.entity_id.is_empty();
-            let mut token =
-                Token::existing(&group.policies, entity.map(|index| &self.all[index].token));
+            let inherited = entity.map(|index| &self.all[index].token);
+            let mut token = Token::existing(&group.policies, inherited, group.is_confined);
             token.is_existing = !is_unknown;
 
             Holder {

@@ -15,7 +15,7 @@ use tenure_core::policy::DifferenceKind::{
 use super::{
     DEFAULT, Effect,
     compare::{Comparison, has_built_in},
-    engine::{Engine, Resolved},
+    engine::{AclKey, Engine, Resolved},
     mfa,
     principals::{Principals, Role, is_user},
     token::Token,
@@ -98,9 +98,6 @@ impl Case {
         }
     }
 }
-
-/// The names of a token's policies, each with the values of its variables.
-type AclKey = Vec<(String, Vec<Option<String>>)>;
 
 /// Compares the tokens of entities with and without their attachments.
 pub(crate) struct RestrictionFinder<'a> {
@@ -343,7 +340,7 @@ impl<'a> RestrictionFinder<'a> {
 
         cases.iter().find(|case| {
             let sides = removed.map(|removed| self.resolve_without(&case.token, &label, removed));
-            let keys = sides.each_ref().map(acl_key);
+            let keys = sides.each_ref().map(Resolved::acl_key);
             if keys[0] == keys[1] {
                 return false;
             }
@@ -417,12 +414,4 @@ fn can_update(engine: &Engine<'_>, world: &World<'_>, token: &Token, path: &str)
 fn comparison_gap(engine: &Engine<'_>) -> Option<String> {
     let unread = &engine.snapshot.access_gaps;
     engine.gaps().into_iter().find(|gap| !unread.contains(gap))
-}
-
-fn acl_key(token: &Resolved) -> AclKey {
-    token
-        .policies
-        .iter()
-        .map(|(name, (_, values))| (name.clone(), values.clone()))
-        .collect()
 }

@@ -11,7 +11,7 @@ use tenure_core::policy::{Acl, Permissions};
 
 use super::{
     compare::head,
-    engine::{Engine, Parsed, Resolved},
+    engine::{AclKey, Engine, Parsed, Resolved},
     path_query::IndirectRoute,
     query::{Access, Holder, Holders, with_next_login},
     token::{self, Token},
@@ -40,9 +40,6 @@ struct Grant {
     is_conditional: bool,
 }
 
-/// Policy names, each with the values of its variables.
-type FilledPolicies = Vec<(String, Vec<Option<String>>)>;
-
 /// Principals by whether they are disabled, and by their policies.
 type Deciders<'e> = BTreeMap<(bool, Vec<&'e String>), Vec<usize>>;
 
@@ -56,7 +53,7 @@ pub(super) struct Search<'e> {
     needs_sudo: NeedsSudo<'e>,
     /// The policies that may have a rule for the pattern.
     policies: BTreeMap<&'e str, Rc<Parsed>>,
-    evaluations: RefCell<BTreeMap<FilledPolicies, Option<Rc<Evaluation>>>>,
+    evaluations: RefCell<BTreeMap<AclKey, Option<Rc<Evaluation>>>>,
     condition_steps: Cell<usize>,
 }
 
@@ -348,13 +345,9 @@ impl<'e> Search<'e> {
 
         let mut resolved = self.engine.resolve(&self.engine.before, token);
         resolved.policies.retain(|name, _| is_relevant(name));
-        let key = resolved
-            .policies
-            .iter()
-            .map(|(name, (_, values))| (name.clone(), values.clone()));
 
         let mut evaluations = self.evaluations.borrow_mut();
-        let evaluation = evaluations.entry(key.collect()).or_insert_with(|| {
+        let evaluation = evaluations.entry(resolved.acl_key()).or_insert_with(|| {
             let acl = self.engine.compile(&resolved, self.engine.now)?;
             Some(Rc::new(Evaluation {
                 grants: self.grants(&acl, resolved.allows_slashes()),

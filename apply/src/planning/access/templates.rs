@@ -73,9 +73,10 @@ impl Comparison<'_> {
         if tokens[0].changed(&tokens[1]).next().is_none() && !self.new_namespaces.affects(tokens) {
             return candidates;
         }
-        for (parsed, values) in policies() {
+        for (parsed, usage) in policies() {
             let has_options = parsed.options.allow_slashes || parsed.options.allow_wildcards;
-            let open = values
+            let open = usage
+                .values
                 .iter()
                 .flatten()
                 .flat_map(|value| placeholders(value));

@@ -27,6 +27,10 @@ pub(super) const ROLE_ID: &str = "<role ID>";
 pub(super) struct Token {
     /// The policies, each with the objects that attach it.
     pub policies: BTreeMap<String, BTreeSet<String>>,
+    /// The policies that only restrict the token.
+    pub restricting: BTreeSet<String>,
+    /// Whether the policies of its entity and groups only restrict the token.
+    is_confined: bool,
     pub identity: Identity,
     /// The key of the entity.
     pub entity: Option<String>,
@@ -54,11 +58,20 @@ impl Token {
     }
 
     /// Returns an existing token with these policies, and with its entity's part if it has one.
-    pub fn existing(policies: &[String], entity: Option<&Self>) -> Self {
+    pub fn existing(policies: &[String], entity: Option<&Self>, is_confined: bool) -> Self {
         let mut token = entity.cloned().unwrap_or_default();
+        if is_confined {
+            token.restricting = token.policies.keys().cloned().collect();
+        }
+
         token.attach(policies.iter().cloned(), "the token");
         token.is_existing = true;
         token
+    }
+
+    /// Returns whether the token has a policy that grants to it.
+    pub fn is_granted(&self, policy: &str) -> bool {
+        self.policies.contains_key(policy) && !self.restricting.contains(policy)
     }
 
     /// Returns the token with these values in place of its placeholders. A new login also replaces
@@ -87,6 +100,14 @@ impl Token {
 
     /// Returns the token that has both parts.
     pub fn with(mut self, other: &Self) -> Self {
+        let is_granted = |name: &&String| {
+            (self.is_granted(name) && !other.is_confined)
+                || (other.is_granted(name) && !self.is_confined)
+        };
+        let names = self.policies.keys().chain(other.policies.keys());
+        self.restricting = names.filter(|name| !is_granted(name)).cloned().collect();
+        self.is_confined |= other.is_confined;
+
         for (name, sources) in &other.policies {
             self.policies
                 .entry(name.clone())
@@ -129,6 +150,7 @@ impl Token {
 
     fn attach(&mut self, policies: impl IntoIterator<Item = String>, source: &str) {
         for name in policies {
+            self.restricting.remove(&name);
             self.policies
                 .entry(name)
                 .or_default()

@@ -51,7 +51,7 @@ pub(crate) fn who(
     if !engine.snapshot.namespace.is_empty() {
         let all = engine.all_policies(&engine.before);
         let alone = granting(&holders, &all, query, needs_sudo, |name| {
-            Token::existing(&[name.to_owned()], None)
+            Token::existing(&[name.to_owned()], None, false)
         });
         let with_entity = granting(&holders, &all, query, needs_sudo, Token::with_policy);
         query.add_token_creation(&engine.before, &alone, &with_entity);

@@ -16,7 +16,7 @@ const SEGMENTS: [&str; 5] = ["a", "b", "ab", "+", "*"];
 /// overrides it.
 const TRIPLES_DEFAULT: usize = 1_000_000;
 
-fn paths() -> Vec<String> {
+pub(super) fn paths() -> Vec<String> {
     let mut paths: Vec<String> = Vec::new();
     let mut level = vec![String::new()];
     for _ in 0..4 {
@@ -64,7 +64,7 @@ fn competing_pattern() -> impl Strategy<Value = String> {
     })
 }
 
-fn models() -> impl Strategy<Value = Vec<Model>> {
+pub(super) fn models() -> impl Strategy<Value = Vec<Model>> {
     let capabilities = prop_oneof![
         9 => proptest::sample::subsequence(Capability::ALL.to_vec(), 0..=9)
             .prop_map(|chosen| chosen.into_iter().filter(|one| *one != Capability::Deny).collect()),

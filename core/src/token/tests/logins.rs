@@ -361,7 +361,10 @@ fn entity_policies_are_evaluated_on_each_use() {
     let token = cluster
         .log_in(&mount, "ann", params_with_policies(&["p"]))
         .unwrap();
-    let child = cluster.child(&token.id, "default");
+    let child = cluster
+        .create(&token.id, CreateRequest::default())
+        .unwrap()
+        .id;
     let entity = token.info.entity.unwrap();
     let can_read_more =
         |cluster: &TestCluster| [&token.id, &child].map(|token| cluster.can_read(token, "more"));

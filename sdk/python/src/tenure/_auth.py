@@ -25,6 +25,8 @@ class TokenInfo:
         ttl: The remaining seconds, or `None` if the token never expires.
         ancestor_expire_time: Set by a lookup if an ancestor expires before the token does. The
             token is revoked at that time, unless the ancestor is renewed.
+        confined: Set by a lookup if the policies of the token's entity restrict it, but grant it
+            nothing.
     """
 
     token: Secret
@@ -40,6 +42,7 @@ class TokenInfo:
     identity_policies: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     ancestor_expire_time: datetime | None = None
+    confined: bool = False
 
     @classmethod
     def from_auth(cls, auth: token_pb2.Auth) -> TokenInfo:
@@ -75,6 +78,7 @@ class TokenInfo:
             entity_id=info.entity_id,
             identity_policies=tuple(info.identity_policies),
             ancestor_expire_time=to_datetime(info.ancestor_expire_time),
+            confined=info.confined,
         )
 
 

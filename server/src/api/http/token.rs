@@ -384,6 +384,7 @@ impl HttpCall for v1::CountTokensRequest {
             json!({
                 "namespace_path": group.namespace_path,
                 "ancestor_entity_ids": group.ancestor_entity_ids,
+                "confined": group.confined,
                 "policies": group.policies,
                 "entity_id": group.entity_id,
                 "path": group.path,

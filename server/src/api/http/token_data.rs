@@ -14,6 +14,8 @@ pub(super) struct TokenData<'a> {
     accessor: &'a str,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     bound_cidrs: &'a [String],
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    confined: bool,
     creation_time: i64,
     creation_ttl: i64,
     display_name: &'a str,
@@ -51,6 +53,7 @@ impl<'a> TokenData<'a> {
         Self {
             accessor: &token.accessor,
             bound_cidrs: &token.bound_cidrs,
+            confined: token.confined,
             creation_time: token.creation_time.map_or(0, |at| at.seconds),
             creation_ttl: seconds(token.creation_ttl.as_ref()),
             display_name: &token.display_name,
@@ -102,6 +105,7 @@ mod tests {
         assert_eq!(expected.get("expire_time"), Some(&Value::Null));
 
         expected["bound_cidrs"] = ["10.0.0.0/8"].into();
+        expected["confined"] = true.into();
         expected["identity_policies"] = ["team"].into();
         expected["last_renewal"] = "1970-01-01T00:01:00Z".into();
         expected["last_renewal_time"] = 60.into();
@@ -111,6 +115,7 @@ mod tests {
         expected["role"] = "app".into();
         let token = v1::TokenInfo {
             bound_cidrs: vec!["10.0.0.0/8".into()],
+            confined: true,
             identity_policies: vec!["team".into()],
             last_renewal_time: "1970-01-01T00:01:00Z".parse().ok(),
             meta: [("team".into(), "a".into())].into(),

@@ -33,6 +33,8 @@ pub(super) struct Auth<'a> {
     pub(super) token_policies: Vec<&'a str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) identity_policies: Vec<&'a str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) confined: bool,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) metadata: BTreeMap<&'a str, &'a str>,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -234,6 +236,7 @@ pub(super) fn auth<'a>(
         policies,
         token_policies: own_policies,
         identity_policies,
+        confined: record.confined,
         metadata: record.meta.iter().collect(),
         entity_id: record.entity.map_or_else(String::new, |id| id.to_string()),
         namespace: AuditedNamespace::from(&record.namespace).to_auth_part(),

@@ -162,3 +162,42 @@ fn an_alias_moves_in_any_spelling_that_its_auth_method_accepts() {
 
     super::assert_contains(&output, &["moves from entity \"old\""]);
 }
+
+#[test]
+fn a_confined_token_has_the_restrictions_of_its_entity_but_not_its_grants() {
+    let server = DevServer::start_empty();
+    let config = r#"
+        auth "userpass" {}
+        resource "auth/userpass/users/ann" { password = { file = "password" } }
+        entity "ann" { policies = ["admin", "limits"]  alias "userpass" { name = "ann" } }
+        policy "admin" { policy = "path \"*\" { capabilities = [\"update\", \"sudo\"] }" }
+        policy "limits" { policy = "path \"kv/hr/*\" { capabilities = [\"deny\"] }" }
+        policy "ro" { policy = "path \"kv/*\" { capabilities = [\"read\"] }" }
+    "#;
+    server.apply("", config);
+    server.run(
+        "TENURE_TOKEN=$(tenure login -token-only -method=userpass username=ann password=@secrets/password)
+         tenure token create -policy=ro",
+    );
+
+    for (path, has_access) in [
+        ("kv/app", true),
+        ("kv/hr/pay", false),
+        ("db/creds/app", false),
+    ] {
+        let holders = server.run(&format!("tenure access who {path}"));
+        assert_eq!(holders.contains("confined to"), has_access, "{holders}");
+    }
+
+    let without_denial = server.plan("", &config.replace(r#", "limits"]"#, "]"));
+    let (_, confined) = without_denial
+        .split_once("(confined to policies default, ro;")
+        .unwrap();
+    assert_eq!(
+        confined.lines().nth(1).unwrap().trim(),
+        "gains read on kv/hr/*"
+    );
+
+    let with_grant = server.plan("", &config.replace(r#"\"sudo\""#, r#"\"sudo\", \"list\""#));
+    assert!(!with_grant.contains("confined to"), "{with_grant}");
+}

@@ -1,5 +1,6 @@
 //! Compares reports with the tokens of earlier rounds, and with first logins that choose a template's
-//! value. Some entities are members of a group whose auth method is disabled.
+//! value. Some tokens are confined, and some entities are members of a group whose auth method is
+//! disabled.
 
 use super::*;
 use crate::dev_server::apply::faults::get;
@@ -97,7 +98,23 @@ impl Site {
             let token = self.post("auth/token/create/any", body)["auth"]["client_token"].take();
             Issued(token, entity.map(|n| format!("e{n}")))
         });
-        issued.into_iter().filter(|one| !one.0.is_null()).collect()
+        let mut issued = Vec::from_iter(issued.into_iter().filter(|one| !one.0.is_null()));
+
+        let entity = random.below(2);
+        issued.extend(self.issue_confined(entity, random.pick(&POLICIES)));
+        issued
+    }
+
+    /// Issues a child that names a policy, unless the entity is disabled.
+    fn issue_confined(&self, entity: usize, policy: &str) -> Option<Issued> {
+        let body = json!({ "policies": ["issuer"], "entity_alias": format!("u{entity}") });
+        let parent = self.post("auth/token/create/any", body)["auth"]["client_token"].take();
+
+        let child = self.server.run(&format!(
+            "TENURE_TOKEN={} tenure token create -policy={policy} -field=token",
+            parent.as_str()?
+        ));
+        Some(Issued(child.trim().into(), Some(format!("e{entity}"))))
     }
 }
 
@@ -114,6 +131,10 @@ fn blocks(random: &mut Random) -> BTreeMap<(&'static str, String), Value> {
     blocks.insert(
         ("group", "retired".to_owned()),
         json!({ "type": "external", "policies": random.some(&POLICIES[..4]) }),
+    );
+    blocks.insert(
+        ("policy", "issuer".to_owned()),
+        json!({ "policy": r#"path "auth/token/create" { capabilities = ["update", "sudo"] }"# }),
     );
     for name in &POLICIES[4..] {
         blocks.insert(("policy", (*name).to_owned()), random.policy());
