@@ -708,6 +708,32 @@ def write_version_9(r: Recorder) -> None:
     r.read("kubernetes/roles", method="LIST")
 
 
+def write_version_10(r: Recorder) -> None:
+    """Writes the records that need cluster version 10."""
+    if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 10:
+        return
+
+    password = {"password": "version-10"}
+    logins = {}
+    for user in ("operator", "leaver"):
+        r.write(f"auth/userpass/users/{user}", password)
+        logins[user] = r.write(f"auth/userpass/login/{user}", password)["auth"]
+
+    operator = logins["operator"]
+    r.write(f"identity/entity/id/{operator['entity_id']}", {"policies": ["app"]})
+    r.read("kv1/team/app", operator["client_token"])
+    for token_type in ("service", "batch"):
+        confined = r.token(operator["client_token"], policies=["default"], type=token_type)
+        r.read("auth/token/lookup-self", confined)
+        r.expect("GET", "kv1/team/app", token=confined, status=403)
+
+    leaver = f"identity/entity/id/{logins['leaver']['entity_id']}"
+    r.write(leaver, {"disabled": True})
+    r.node.call("DELETE", leaver)
+    r.read("identity/entity-alias/barred", method="LIST")
+    r.expect("POST", "auth/userpass/login/leaver", password, status=400)
+
+
 def write_waiting_deletion(r: Recorder) -> None:
     """Deletes a namespace while expiration is held, so that the deletion cannot finish."""
     r.write("sys/namespaces/closing")

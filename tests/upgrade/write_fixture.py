@@ -189,6 +189,7 @@ def write_shamir(node: Node, binary: Path, target: Path) -> None:
         content.write_version_7(recorder)
         content.write_version_8(recorder)
         content.write_version_9(recorder)
+        content.write_version_10(recorder)
     snapshot = snapshot_during_cleanup(recorder, short_lived)
     save(recorder, snapshot, target, {"unseal_key": key})
 

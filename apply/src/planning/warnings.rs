@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use tenure_backends::fields::Field;
+use tenure_core::cluster_version::RAISE_COMMAND;
 
 use super::diff::Change;
 use crate::{
@@ -161,7 +162,7 @@ pub(crate) fn for_changes(
         snapshot
             .objects
             .values()
-            .filter(|group| !deleted.contains(&group.address.key()))
+            .filter(|group| snapshot.predates_version_10 && !deleted.contains(&group.address.key()))
             .filter_map(for_retired_group),
     );
     warnings
@@ -176,8 +177,7 @@ fn for_retired_group(group: &Stored) -> Option<String> {
 
     (is_retired && members > 0).then(|| format!(
         "{}: its auth method is disabled, but {members} member(s) keep its policies; to end that, \
-         run `tenure delete identity/group-alias/id/{}`",
+         upgrade every node, then run `{RAISE_COMMAND}`",
         group.address,
-        value::text(&group.data["alias"]["id"])
     ))
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod api;
 pub(crate) mod audit_files;
+pub(crate) mod bars;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod entities;

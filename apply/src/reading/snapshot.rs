@@ -11,6 +11,7 @@ use tenure_core::{
 
 use super::{
     api::{Api, concurrently, key_info},
+    bars::StoredBar,
     cluster::{BoxFuture, Method},
     mfa::read_methods,
     namespaces::{Tree, explain_denial, verify_selection},
@@ -55,6 +56,9 @@ pub(crate) struct Snapshot {
     pub unmanaged: Vec<Stored>,
     /// Empty unless they were read separately.
     pub tokens: ExistingTokens,
+    pub bars: Vec<StoredBar>,
+    /// Whether the cluster does not yet confine tokens, bar logins or retire groups.
+    pub predates_version_10: bool,
     /// The error of a denied read of a role ID, if there was one.
     pub role_id_denial: Option<String>,
     /// The reason for which login MFA could not be read.
@@ -179,6 +183,7 @@ impl Snapshot {
 
         self.read_role_ids(api, &found, declared).await?;
         self.add_all(found);
+        self.read_bars(api).await?;
         self.read_by_id(api, invalid).await
     }
 

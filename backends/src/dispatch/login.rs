@@ -28,6 +28,7 @@ use crate::{
         request::{Request, Scope},
         values::Body,
     },
+    identity::barred,
     identity::mfa::{Challenge, CodeCheck, PendingLogin, UserReport},
     limits::MFA_MEMBERS_QUICK_MAX,
 };
@@ -86,7 +87,9 @@ impl Target<'_> {
 
     fn admission_error(&self, error: RequestError) -> RequestError {
         let is_disabled = error.reason == TokenError::EntityDisabled.reason();
-        let cause = if is_disabled {
+        let cause = if let Some(cause) = error.cause.filter(|_| is_disabled) {
+            cause
+        } else if is_disabled {
             "login with valid credentials denied: the entity is disabled"
         } else if error.reason == TokenError::WrongCredentials.reason() {
             "login with valid credentials denied: the client address is not allowed"
@@ -98,6 +101,7 @@ impl Target<'_> {
         let mut refusal = self
             .login_error(TokenError::WrongCredentials)
             .with_cause(cause);
+        refusal.log_warning = error.log_warning;
 
         let backend = self.mount().and_then(Backend::for_mount);
         if is_disabled && backend.is_some_and(|backend| backend.reports_disabled_entity) {
@@ -105,6 +109,17 @@ impl Target<'_> {
         }
         refusal
     }
+}
+
+/// Converts an error of admission. For a barred login, it logs how an operator can lift the bar.
+fn with_remedy(error: TokenError, scope: &Scope<'_>) -> RequestError {
+    let TokenError::LoginBarred(id) = error else {
+        return error.into();
+    };
+
+    RequestError::from(error)
+        .with_cause("login with valid credentials denied: the login is barred")
+        .with_log_warning(barred::log_warning(scope, id))
 }
 
 /// The state that a login is planned on, and its results so far.
@@ -127,7 +142,8 @@ impl LoginPlan<'_> {
         let context = self.context;
         let params = &login.token_params;
         let mut admission =
-            AdmittedLogin::new(context, mount, path, &login.alias, params, self.random)?;
+            AdmittedLogin::new(context, mount, path, &login.alias, params, self.random)
+                .map_err(|error| with_remedy(error, &Scope::for_mount(context, mount)))?;
         let entity = admission.response.entity_id();
         let mut constraints = admission.response.mfa_constraints()?;
 

@@ -276,7 +276,9 @@ impl<'a> Target<'a> {
         let logins = self.mount().and_then(LoginSupport::for_mount);
         match logins {
             Some(logins) if error.reason == TokenError::WrongCredentials.reason() => {
-                logins.refusal.clone()
+                let mut refusal = logins.refusal.clone();
+                refusal.log_warning = error.log_warning;
+                refusal
             }
             _ => error,
         }

@@ -84,7 +84,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if let Some(entity) = find(request, &Criterion::from_path(request))? {
-        let plan = identity::delete(request.context, &entity.id)?;
+        let plan = identity::delete(request.context, &entity.id, request.random)?;
         request.txn.append(plan.txn);
         mfa::delete_entity(request, entity.id)?;
     }

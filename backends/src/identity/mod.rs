@@ -3,6 +3,7 @@
 //! tokens, and `mfa` adds a second factor to logins.
 
 mod alias;
+pub(crate) mod barred;
 mod entity;
 mod fields;
 mod group;
@@ -90,7 +91,7 @@ const ENDPOINTS: &[Endpoint] = &[
         Verb::Delete,
         "entity/id/{id}",
         entity::delete,
-        "Delete an entity by ID. Its tokens can no longer be used.",
+        "Delete an entity by ID, and revoke its tokens with their children and leases.",
     ),
     Endpoint::new(
         Verb::List,
@@ -118,7 +119,7 @@ const ENDPOINTS: &[Endpoint] = &[
         Verb::Delete,
         "entity/name/{name...}",
         entity::delete,
-        "Delete an entity by name. Its tokens can no longer be used.",
+        "Delete an entity by name, and revoke its tokens with their children and leases.",
     ),
     Endpoint {
         fields: MERGE,
@@ -166,6 +167,19 @@ const ENDPOINTS: &[Endpoint] = &[
         "entity-alias/id/{id}",
         alias::delete,
         "Delete an alias, but not its entity.",
+    ),
+    Endpoint::new(
+        Verb::List,
+        "entity-alias/barred",
+        barred::list,
+        "List the logins that keep a restriction, because an alias was removed from an entity that \
+         was disabled or needed a second factor.",
+    ),
+    Endpoint::new(
+        Verb::Delete,
+        "entity-alias/barred/{id}",
+        barred::delete,
+        "Delete a bar, which lifts the restrictions that its login kept.",
     ),
     Endpoint {
         fields: LOOKUP,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{
     EntityLookup, ResolvedEntity,
+    bar::{BarChanges, admit_new_entity},
     entity::new_entity,
     external, find,
     history::{record_move, with_history},
@@ -92,9 +93,32 @@ pub(crate) fn log_in(
     params: &TokenParams,
     random: &mut dyn Random,
 ) -> Result<ResolvedEntity, TokenError> {
-    let entity = find_or_create(context, txn, mount, name, params.alias_meta.clone(), random)?;
+    let metadata = params.alias_meta.clone();
+    let (entity, is_new) = find_or_create(context, txn, mount, name, metadata, random)?;
     let groups = params.group_aliases.as_deref().unwrap_or_default();
-    external::refresh(context, txn, entity, &mount.accessor, groups, random)
+    let entity = external::refresh(context, txn, entity, &mount.accessor, groups, random)?;
+
+    if is_new {
+        admit_new_entity(context, txn, (mount, name), &entity, random)?;
+    }
+    Ok(entity)
+}
+
+/// Returns the entity that has the alias `name` at `auth/token`, and creates it if necessary.
+pub(crate) fn entity_for_token(
+    context: Context<'_>,
+    txn: &mut Txn,
+    name: &str,
+    random: &mut dyn Random,
+) -> Result<ResolvedEntity, TokenError> {
+    let mount = token_mount(context.view)?;
+    let (entity, is_new) = find_or_create(context, txn, &mount, name, Meta::default(), random)?;
+    let entity = ResolvedEntity::new(context, entity)?;
+
+    if is_new {
+        admit_new_entity(context, txn, (&mount, name), &entity, random)?;
+    }
+    Ok(entity)
 }
 
 /// Updates the external groups of the entity `id` when a token from `login` is renewed, and returns
@@ -119,19 +143,22 @@ pub(crate) fn renew_login(
     entity.map(refresh).transpose()
 }
 
-/// Finds or creates the entity for alias `name` at `mount`, and updates the alias's metadata.
-pub(crate) fn find_or_create(
+/// Finds or creates the entity for alias `name` at `mount`, and updates the alias's metadata. Also
+/// returns whether the entity is new, in which case the caller must check the login's bar.
+fn find_or_create(
     context: Context<'_>,
     txn: &mut Txn,
     mount: &MountRecord,
     name: &str,
     metadata: Meta,
     random: &mut dyn Random,
-) -> Result<Arc<EntityRecord>, TokenError> {
+) -> Result<(Arc<EntityRecord>, bool), TokenError> {
     check_name("alias", name)?;
-    let (mut entity, alias) = match find_alias(context, EntityLookup::Alias(&mount.accessor, name))?
-    {
-        Some((entity, alias)) if alias.metadata == metadata => return Ok(entity),
+    let found = find_alias(context, EntityLookup::Alias(&mount.accessor, name))?;
+    let is_new = found.is_none();
+
+    let (mut entity, alias) = match found {
+        Some((entity, alias)) if alias.metadata == metadata => return Ok((entity, false)),
         Some((entity, alias)) => (with_history(context, &entity)?, alias),
         None => (
             new_entity(context, random),
@@ -144,15 +171,16 @@ pub(crate) fn find_or_create(
         ..alias
     });
     save(context, txn, &entity, random)?;
-    Ok(Arc::new(entity))
+    Ok((Arc::new(entity), is_new))
 }
 
 /// Updates the alias with `id`. Without an ID, updates the alias with the given name and mount, or
-/// creates it. An entity whose alias is moved or renamed leaves that mount's external groups.
+/// creates it. An entity whose alias is moved or renamed leaves that mount's external groups. The
+/// alias's name is no longer barred, but its former name may be.
 ///
 /// # Errors
-/// The alias ID, entity or mount does not exist, or the name or entity already has another alias at
-/// that mount.
+/// The alias ID, entity or mount does not exist, the name or entity already has another alias at
+/// that mount, or the cluster version is too low for a bar.
 pub fn write_alias(
     context: Context<'_>,
     id: Option<AliasId>,
@@ -183,7 +211,7 @@ pub fn write_alias(
     };
 
     check_name("name", &alias.name)?;
-    check_mount(context, &alias.mount)?;
+    let mount = check_mount(context, &alias.mount)?;
     let same_name = find_alias(context, EntityLookup::Alias(&alias.mount, &alias.name))?;
     if same_name
         .as_ref()
@@ -211,33 +239,46 @@ pub fn write_alias(
 
     let mut target = with_history(context, &target)?;
     let mut txn = Txn::default();
-    if let Some(source) = source {
-        let is_moved = source.id != target.id;
-        // If the new name already finds the alias, the same logins match it as before.
-        if is_moved || same_name.is_none() {
-            txn = external::leave(context, source.id, &before.mount)?;
-        }
-
-        if is_moved {
-            let mut source = without_alias(context, &source, &before)?;
-            record_move(alias.id, &mut source, &mut target);
-            save(context, &mut txn, &source, random)?;
-        } else if same_name.is_none() {
-            target.alias_history.record_former(&before);
-        }
+    let mut bars = BarChanges::new(context);
+    // If the new name already finds the alias, the same logins match it as before.
+    let is_new_login = same_name.is_none();
+    if is_new_login {
+        bars.add_alias(&mount, &alias.name)?;
     }
 
     let response = (target.id, alias.id);
     target.upsert_alias(alias);
+
+    if let Some(source) = source {
+        let is_moved = source.id != target.id;
+        if is_moved || is_new_login {
+            txn = external::leave(context, source.id, &before.mount)?;
+        }
+        if is_new_login {
+            bars.remove_alias(&source, &before)?;
+        }
+
+        if is_moved {
+            let mut remaining = without_alias(context, &source, &before)?;
+            bars.keep_enforcements((&source, &before), &remaining)?;
+            record_move(before.id, &mut remaining, &mut target);
+            save(context, &mut txn, &remaining, random)?;
+        } else if is_new_login {
+            bars.keep_enforcements((&source, &before), &target)?;
+            target.alias_history.record_former(&before);
+        }
+    }
+
+    bars.finish(&mut txn, random)?;
     save(context, &mut txn, &target, random)?;
     Ok(Plan { txn, response })
 }
 
-/// Deletes an alias but not its entity, which leaves that mount's external groups. Succeeds even if
-/// the alias does not exist.
+/// Deletes an alias but not its entity, which leaves that mount's external groups. Bars the login if
+/// the entity is restricted. Succeeds even if the alias does not exist.
 ///
 /// # Errors
-/// Storage cannot be read, or the entity cannot be encrypted.
+/// Storage cannot be read, the entity cannot be encrypted, or the cluster version is too low for a bar.
 pub fn delete_alias(
     context: Context<'_>,
     id: AliasId,
@@ -246,8 +287,14 @@ pub fn delete_alias(
     let mut txn = Txn::default();
     if let Some((entity, alias)) = find_alias(context, EntityLookup::AliasId(id))? {
         txn = external::leave(context, entity.id, &alias.mount)?;
-        let entity = without_alias(context, &entity, &alias)?;
-        save(context, &mut txn, &entity, random)?;
+
+        let remaining = without_alias(context, &entity, &alias)?;
+        save(context, &mut txn, &remaining, random)?;
+
+        let mut bars = BarChanges::new(context);
+        bars.remove_alias(&entity, &alias)?;
+        bars.keep_enforcements((&entity, &alias), &remaining)?;
+        bars.finish(&mut txn, random)?;
     }
     Ok(Plan { txn, response: () })
 }
@@ -278,15 +325,15 @@ pub fn auth_mount(context: Context<'_>, accessor: &str) -> Result<Option<MountRe
     Ok(found.cloned())
 }
 
-/// Checks that an alias can refer to the mount with this accessor.
-pub(super) fn check_mount(context: Context<'_>, accessor: &str) -> Result<(), TokenError> {
-    if auth_mount(context, accessor)?.is_none() {
+/// Returns the mount with this accessor, if an alias can refer to it.
+pub(super) fn check_mount(context: Context<'_>, accessor: &str) -> Result<MountRecord, TokenError> {
+    let Some(mount) = auth_mount(context, accessor)? else {
         let problem = "invalid mount accessor: no auth method has this accessor";
         return Err(TokenError::argument("mount_accessor", problem));
-    }
+    };
     if is_token_accessor(accessor) {
         // An older release would compute another index key, because it does not ignore case here.
         cluster_version::require(context.view, ClusterVersion::V4, "an alias at auth/token")?;
     }
-    Ok(())
+    Ok(mount)
 }

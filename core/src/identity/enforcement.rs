@@ -9,7 +9,7 @@ use super::ResolvedEntity;
 use crate::{
     state::{MfaEnforcement, MountRecord, ReadError},
     token::Context,
-    types::Namespace,
+    types::{EntityId, GroupId, Namespace},
 };
 
 /// The IDs of MFA methods, by their enforcement, to whose namespace they belong. A login needs a
@@ -103,13 +103,14 @@ pub fn mfa_constraints(
     entity: Option<&ResolvedEntity>,
 ) -> Result<MfaConstraints, ReadError> {
     let mut constraints = MfaConstraints::new();
-    add_matching(context, &mut constraints, |enforcement| {
-        covers(enforcement, mount, entity)
+    add_matching(context, &mut constraints, |_, enforcement| {
+        targets(enforcement).covers_mount(&mount.accessor, &mount.backend)
+            || entity.is_some_and(|entity| covers_entity(enforcement, entity))
     })?;
 
     for ancestor in context.namespace().self_and_ancestors().skip(1) {
         context.in_namespace(&ancestor, |context| {
-            add_matching(context, &mut constraints, |enforcement| {
+            add_matching(context, &mut constraints, |_, enforcement| {
                 enforcement.mount_types.contains(&mount.backend)
             })
         })?;
@@ -119,17 +120,17 @@ pub fn mfa_constraints(
 }
 
 /// Adds the matching enforcements of the context's namespace.
-fn add_matching(
+pub(super) fn add_matching(
     context: Context<'_>,
     constraints: &mut MfaConstraints,
-    is_match: impl Fn(&MfaEnforcement) -> bool,
+    is_match: impl Fn(&str, &MfaEnforcement) -> bool,
 ) -> Result<(), ReadError> {
     let Some(all) = context.cache.mfa_enforcements.singleton(context.view)? else {
         return Ok(());
     };
 
     for (name, enforcement) in all.iter() {
-        if is_match(enforcement) {
+        if is_match(name, enforcement) {
             let key = EnforcementKey::local(context, name);
             constraints.insert(key, enforcement.method_ids.clone());
         }
@@ -138,24 +139,32 @@ fn add_matching(
     Ok(())
 }
 
-fn covers(
-    enforcement: &MfaEnforcement,
-    mount: &MountRecord,
-    entity: Option<&ResolvedEntity>,
-) -> bool {
-    let targets = MfaTargets {
+/// Returns the names of the enforcements that cover an entity through its ID or its groups.
+pub(super) fn covering_identity(
+    context: Context<'_>,
+    entity: &ResolvedEntity,
+) -> Result<BTreeSet<String>, ReadError> {
+    let mut constraints = MfaConstraints::new();
+    add_matching(context, &mut constraints, |_, enforcement| {
+        covers_entity(enforcement, entity)
+    })?;
+
+    Ok(constraints.into_keys().map(|key| key.name).collect())
+}
+
+fn targets(enforcement: &MfaEnforcement) -> MfaTargets<'_, EntityId, GroupId> {
+    MfaTargets {
         mount_accessors: &enforcement.mount_accessors,
         mount_types: &enforcement.mount_types,
         entities: &enforcement.entities,
         groups: &enforcement.groups,
-    };
+    }
+}
 
-    targets.covers_mount(&mount.accessor, &mount.backend)
-        || entity.is_some_and(|entity| {
-            let record = entity.record();
-            // A merge must not exempt the aliases of the entity that it deletes.
-            let ids = record.merged_ids.iter().chain([&record.id]);
+fn covers_entity(enforcement: &MfaEnforcement, entity: &ResolvedEntity) -> bool {
+    let record = entity.record();
+    // A merge must not exempt the aliases of the entity that it deletes.
+    let ids = record.merged_ids.iter().chain([&record.id]);
 
-            targets.covers_identity(ids, entity.groups().iter().map(|group| &group.id))
-        })
+    targets(enforcement).covers_identity(ids, entity.groups().iter().map(|group| &group.id))
 }

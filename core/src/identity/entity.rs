@@ -1,7 +1,9 @@
 //! Operator actions on entities: write, disable and delete.
 
 use super::{
-    EntityLookup, find,
+    EntityLookup,
+    bar::BarChanges,
+    find,
     history::with_history,
     membership::MembershipChanges,
     read,
@@ -11,7 +13,7 @@ use crate::{
     cluster_version,
     random::Random,
     state::{AliasHistory, EntityRecord, Member, Txn},
-    token::{Context, Plan, TokenError},
+    token::{self, Context, Plan, TokenError},
     types::{AsWritten, EntityId, Meta, PolicySet},
 };
 
@@ -121,18 +123,32 @@ pub fn write(
     })
 }
 
-/// Deletes an entity and its memberships. Its tokens are rejected from then on, and a later login
-/// creates a new entity. Succeeds even if the entity does not exist.
+/// Deletes an entity and its memberships, and revokes its tokens. A later login creates a new entity,
+/// unless this one was restricted. Succeeds even if the entity does not exist.
 ///
 /// # Errors
-/// Fails if storage cannot be read.
-pub fn delete(context: Context<'_>, id: &EntityId) -> Result<Plan<()>, TokenError> {
+/// Storage cannot be read, or the cluster version is too low.
+pub fn delete(
+    context: Context<'_>,
+    id: &EntityId,
+    random: &mut dyn Random,
+) -> Result<Plan<()>, TokenError> {
     let mut txn = Txn::default();
-    if let Some(entity) = read(context, id)? {
-        let mut changes = MembershipChanges::new(context);
-        changes.leave_all(Member::Entity(entity.id))?;
-        txn = changes.finish("id")?;
-        remove(context, &mut txn, &entity)?;
+    let Some(entity) = read(context, id)? else {
+        return Ok(Plan { txn, response: () });
+    };
+
+    let mut bars = BarChanges::new(context);
+    for alias in &entity.aliases {
+        bars.remove_alias(&entity, alias)?;
     }
+    bars.finish(&mut txn, random)?;
+
+    let mut changes = MembershipChanges::new(context);
+    changes.leave_all(Member::Entity(entity.id))?;
+    txn.append(changes.finish("id")?);
+
+    token::revoke_entity(context, &mut txn, &entity, random)?;
+    remove(context, &mut txn, &entity)?;
     Ok(Plan { txn, response: () })
 }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use super::{
+    bar::BarChanges,
     direct_groups, history,
     membership::MembershipChanges,
     read,
@@ -49,15 +50,25 @@ pub fn merge(
         ..EntityRecord::clone(&target)
     };
     let mut parts = Vec::new();
+    let mut dropped = Vec::new();
     for entity in [&target].into_iter().chain(&sources) {
-        let kept = entity
-            .aliases
-            .iter()
-            .filter(|alias| aliases.get(alias.mount.as_str()) == Some(&entity.id));
-        merged.aliases.extend(kept.cloned());
+        for alias in &entity.aliases {
+            if aliases.get(alias.mount.as_str()) == Some(&entity.id) {
+                merged.aliases.push(alias.clone());
+            } else {
+                dropped.push((entity, alias));
+            }
+        }
         parts.push(history::with_history(context, entity)?);
     }
     merged.alias_history = history::merged(&parts, &merged.aliases);
+
+    let mut bars = BarChanges::new(context);
+    for (entity, alias) in dropped {
+        bars.remove_alias(entity, alias)?;
+        bars.keep_enforcements((entity, alias), &merged)?;
+    }
+    bars.finish(&mut txn, random)?;
 
     // Remove the sources first: the target takes over some of their index rows.
     for source in &sources {

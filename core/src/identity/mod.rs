@@ -8,8 +8,8 @@
 //! external group has an alias, and its members are the entities for which the alias's auth method
 //! last reported that name.
 //!
-//! Disabling or deleting an entity causes its tokens to be rejected from that commit on. The tokens
-//! remain stored until they expire, so that operators can still look them up.
+//! Disabling an entity causes its tokens to be rejected from that commit on. They remain stored, so
+//! that operators can still look them up. Deleting an entity revokes them.
 //!
 //! Each namespace has its own entities and groups. An ID from another one is unknown.
 //!
@@ -18,6 +18,7 @@
 
 mod alias;
 pub(crate) mod alias_case;
+mod bar;
 mod enforcement;
 mod entity;
 mod external;
@@ -36,7 +37,9 @@ mod table;
 mod tests;
 
 pub use alias::{AliasChange, auth_mount, delete_alias, find_alias, write_alias};
-pub(crate) use alias::{find_or_create, log_in, renew_login};
+pub(crate) use alias::{entity_for_token, log_in, renew_login};
+pub(crate) use bar::delete_bars;
+pub use bar::{avoided_bar, bar_id, delete_bar, login_constraints, require_bars};
 pub use enforcement::{EnforcementKey, MfaConstraints, MfaTargets, mfa_constraints};
 pub use entity::{EntityChange, WrittenEntity, delete, write};
 pub use group::{GroupChange, GroupLookup, WrittenGroup, delete_group, find_group, write_group};

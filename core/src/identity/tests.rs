@@ -1,9 +1,11 @@
 //! Tests of managing entities and aliases.
 
 mod alias_case;
+mod bars;
 mod groups;
 mod model;
 mod moves;
+mod removal;
 
 use super::*;
 use crate::{
@@ -123,7 +125,9 @@ fn deleting_an_entity_removes_its_index_rows() {
     sorted.sort();
     assert_eq!(listed, sorted);
     for id in ids.iter().chain(&ids) {
-        cluster.commit(|context, _| delete(context, id)).unwrap();
+        cluster
+            .commit(|context, random| delete(context, id, random))
+            .unwrap();
     }
     assert!(cluster.rows::<Entities>().is_empty() && cluster.rows::<EntityKeys>().is_empty());
     let found = cluster.read(|context| find_alias(context, EntityLookup::AliasId(alias)));

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     cluster_version::{self, ClusterVersion},
     event::record_secret_event,
-    identity::alias_case,
+    identity::{self, alias_case},
     lease::{self, credential},
     namespace,
     random::{Random, array},
@@ -207,6 +207,7 @@ pub fn unmount(
         delete_data(context.view, &mut txn, std::slice::from_ref(&removed))?;
         if removed.kind() == MountKind::Auth {
             revoke_tokens(context, &mut txn, path, random)?;
+            identity::delete_bars(context.view, &mut txn, &removed.accessor)?;
         }
     }
 

@@ -92,7 +92,6 @@ pub use parse::{decode_base64, fmt, parse, parse_base64};
 pub use report::CapabilityReport;
 pub use rule::Policy;
 pub use sources::PolicySources;
-pub(crate) use sources::identity as template_identity;
 pub use stored::{exists, policy_key};
 pub use stricter_routes::{STRICTER_ROUTES, StricterRoute};
 pub use system_paths::{authorized_path, is_limited_to_own_leases, is_sudo_path, requires_sudo};

@@ -25,7 +25,13 @@ impl<'a> PolicySources<'a> {
     pub fn identity_policies(self) -> Option<&'a PolicySet> {
         self.entity
             .filter(|_| !self.is_confined)
-            .map(ResolvedEntity::policies)
+            .map(ResolvedEntity::granting_policies)
+    }
+
+    /// Returns the values that fill the templates of grants.
+    pub fn identity(self) -> Option<Identity> {
+        self.entity
+            .map(|entity| identity(entity, entity.granting_groups()))
     }
 
     /// Returns the policies that grant to the token.
@@ -46,18 +52,24 @@ impl<'a> PolicySources<'a> {
         mut compile: impl FnMut(&PolicySet, &dyn Fn() -> Option<Identity>) -> Result<Acl, E>,
     ) -> Result<Acl, E> {
         let granting = self.granting();
-        let acl = compile(&granting, &|| self.entity.map(identity))?;
+        let acl = compile(&granting, &|| self.identity())?;
 
+        // A retired group can also fill the template of a denial in the token's own policies.
         let all = self.all();
-        if all == granting {
+        let Some(entity) = self
+            .entity
+            .filter(|entity| all != granting || entity.has_retired_groups())
+        else {
             return Ok(acl);
-        }
-        Ok(acl.bounded_by(compile(&all, &|| self.entity.map(identity))?))
+        };
+
+        let bound = compile(&all, &|| Some(identity(entity, entity.groups())))?;
+        Ok(acl.bounded_by(bound))
     }
 }
 
-/// Converts an entity to the values that fill policy templates.
-pub(crate) fn identity(resolved: &ResolvedEntity) -> Identity {
+/// Converts an entity and some of its groups to the values that fill policy templates.
+fn identity(resolved: &ResolvedEntity, groups: &[Arc<GroupRecord>]) -> Identity {
     let to_map = |meta: &Meta| {
         meta.iter()
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
@@ -86,6 +98,6 @@ pub(crate) fn identity(resolved: &ResolvedEntity) -> Identity {
         name: entity.name.clone(),
         metadata: to_map(&entity.metadata),
         aliases: entity.aliases.iter().map(alias).collect(),
-        groups: resolved.groups().iter().map(group).collect(),
+        groups: groups.iter().map(group).collect(),
     }
 }

@@ -56,7 +56,7 @@ catalog! {
     scoped {
         Accessors Mounts Policies TokenRoles TokenTunings RowCounts Entities EntityKeys Groups
         GroupKeys Memberships MembershipCounts GroupMembers MfaEnforcements FormerAliases
-        NamespaceNames
+        NamespaceNames BarredLogins
     }
     shared {
         // Keyed by a path, whose stored form starts with its namespace.

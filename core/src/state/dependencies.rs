@@ -6,8 +6,8 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::{
-    Entities, Groups, KeyParts, MembershipCounts, NamespaceNames, Namespaces, Policies, Store,
-    StoreError, TAG, Table,
+    Entities, Groups, KeyParts, MembershipCounts, Mounts, NamespaceNames, Namespaces, Policies,
+    Store, StoreError, TAG, Table,
     membership::{ENTITY, GROUP},
     read_set::KeyList,
     table::overlaps_scoped_rows,
@@ -20,7 +20,7 @@ const NONE: u64 = u64::MAX;
 /// A class of rows whose changes are tracked together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum RowClass {
-    /// Policies, groups and namespaces. They must never be readable before they commit.
+    /// Policies, groups, mounts and namespaces. They must never be readable before they commit.
     Shared,
     /// Entities, which logins change.
     Entity,
@@ -29,11 +29,12 @@ enum RowClass {
 
 /// The key prefixes of the tracked rows, as they are in the root namespace. Each change to a member's
 /// groups writes its count.
-const TRACKED_PREFIXES: [(&[u8], RowClass); 7] = [
+const TRACKED_PREFIXES: [(&[u8], RowClass); 8] = [
     (&[TAG, Namespaces::ID], RowClass::Shared),
     (&[TAG, NamespaceNames::ID], RowClass::Shared),
     (&[TAG, Policies::ID], RowClass::Shared),
     (&[TAG, Groups::ID], RowClass::Shared),
+    (&[TAG, Mounts::ID], RowClass::Shared),
     (&[TAG, MembershipCounts::ID, GROUP], RowClass::Shared),
     (&[TAG, Entities::ID], RowClass::Entity),
     (&[TAG, MembershipCounts::ID, ENTITY], RowClass::Entity),

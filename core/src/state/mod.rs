@@ -78,6 +78,7 @@
 //! | 102 | [`MountNamespaces`] | mount ID | same as the mount, outside the root namespace |
 //! | 103 | [`MountsByType`] | backend type hash, mount ID | same as the row in table 102 |
 //! | 104 | [`DeletionQueue`] | kind, namespace or mount ID | until the deletion is complete |
+//! | 105 | [`BarredLogins`] | accessor hash, name hash | until the name gets a new alias |
 //!
 //! A mount's rows in tables 41 to 45 and 71 are deleted at the latest when it is unmounted.
 
@@ -85,6 +86,7 @@ mod accessor;
 mod alias_history;
 mod audited_headers;
 mod backend_row;
+mod barred_login;
 mod batch_lease;
 mod catalog;
 mod cleanup_queue;
@@ -159,6 +161,7 @@ pub use accessor::{AccessorRecord, Accessors};
 pub use alias_history::{AliasHistory, AliasOrigin, FormerAlias, FormerAliases};
 pub use audited_headers::AuditedHeaders;
 pub use backend_row::{BackendKey, BackendRecord, BackendRows};
+pub use barred_login::{BarId, BarredLogin, BarredLogins};
 pub use batch_lease::BatchLeases;
 pub use catalog::SharedTable;
 pub use cleanup_queue::{CleanupQueue, CleanupTask};

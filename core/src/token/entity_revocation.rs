@@ -210,18 +210,7 @@ impl<'a> EntityRevocation<'a> {
     /// Returns the transaction that revokes the entity's tokens and their descendants.
     pub fn revoke(&self, random: &mut dyn Random) -> Result<Txn, TokenError> {
         let mut txn = Txn::default();
-        txn.mark_urgent(Urgency::Revocation);
-
-        for id in &self.ids {
-            txn.insert::<EntityTombstones>(
-                self.context.view.barrier(),
-                &RevokedEntity::new(*id, self.home.id()),
-                &self.context.now,
-                random,
-            )?;
-        }
-        txn.insert_plain::<CleanupQueue>(&CleanupTask::Entities, &())?;
-
+        write_tombstones(self.context, &mut txn, &self.home, &self.ids, random)?;
         Ok(txn)
     }
 
@@ -254,6 +243,48 @@ impl<'a> EntityRevocation<'a> {
 
         Ok(EntityPreview { tokens, next })
     }
+}
+
+/// Adds the revocation of an entity of the context's namespace to the transaction that deletes it.
+pub(crate) fn revoke_entity(
+    context: Context<'_>,
+    txn: &mut Txn,
+    entity: &EntityRecord,
+    random: &mut dyn Random,
+) -> Result<(), TokenError> {
+    // Without tombstones, the tokens are only rejected because their entity is missing.
+    if !cluster_version::is_at_least(context.view, ClusterVersion::V7) {
+        return Ok(());
+    }
+
+    // The logins of other entities must not delay the deletion.
+    let view = context.view.fork();
+    let related = RelatedEntities::find(
+        Context {
+            view: &view,
+            ..context
+        },
+        entity,
+    )?;
+    let ids = [&[entity.id], &entity.merged_ids[..], &related.revoked].concat();
+    write_tombstones(context, txn, context.namespace(), &ids, random)
+}
+
+fn write_tombstones(
+    context: Context<'_>,
+    txn: &mut Txn,
+    home: &Namespace,
+    ids: &[EntityId],
+    random: &mut dyn Random,
+) -> Result<(), TokenError> {
+    txn.mark_urgent(Urgency::Revocation);
+
+    for id in ids {
+        let key = RevokedEntity::new(*id, home.id());
+        txn.insert::<EntityTombstones>(context.view.barrier(), &key, &context.now, random)?;
+    }
+    txn.insert_plain::<CleanupQueue>(&CleanupTask::Entities, &())?;
+    Ok(())
 }
 
 /// Returns the descendant namespace that has the entity with the ID `text`, or else the context's.
@@ -409,9 +440,9 @@ fn describe_logins(
     let Some(entity) = entity else {
         return vec![
             "no entity has this ID; if it was deleted, its client can log in again and gets a new \
-             entity, unless the auth method rejects it"
+             entity, unless the login is barred or the auth method rejects it"
                 .to_owned(),
-            "the IDs that were merged into a deleted entity are not known: revoke each of them"
+            "if the entity was deleted before release 0.9.0, also revoke each ID that was merged into it"
                 .to_owned(),
         ];
     };
@@ -437,7 +468,7 @@ fn describe_logins(
     if paths.is_empty() {
         return vec![
             "the entity has no alias; its client can log in again as another entity, unless the \
-             auth method rejects it"
+             login is barred or the auth method rejects it"
                 .to_owned(),
         ];
     }

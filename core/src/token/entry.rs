@@ -13,7 +13,7 @@ use crate::{
     barrier::{NameChain, TokenHash},
     cache::DecodedToken,
     identity::{self, ResolvedEntity},
-    policy::{Acl, Identity, PolicySources, template_identity},
+    policy::{Acl, Identity, PolicySources},
     state::{
         EntityTombstones, ReadError, Row, TokenPathTombstones, TokenRecord, Tokens, Tombstones,
         ViewId,
@@ -142,7 +142,7 @@ impl TokenEntry {
 
     /// Returns the values that fill identity templates, if the token has an entity.
     pub fn identity(&self) -> Option<Identity> {
-        self.entity.as_ref().map(template_identity)
+        self.policy_sources().identity()
     }
 
     /// Returns the ACL compiled from the policies of the token, its entity and its groups, in the

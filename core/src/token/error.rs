@@ -7,7 +7,7 @@ use crate::{
     cluster_version::VersionTooLow,
     policy::DenyReason,
     quota::{LeaseCountError, LeaseQuotaExceeded},
-    state::ReadError,
+    state::{BarId, ReadError},
     types::limits::{TOKEN_ANCESTORS_MAX, TOKEN_ROLES_MAX},
 };
 
@@ -32,6 +32,10 @@ pub enum TokenError {
     /// credentials can be guessed must report this as [`Self::WrongCredentials`].
     #[error("the entity is disabled")]
     EntityDisabled,
+    /// The login credentials are correct, but the login is barred from creating an entity. It must be
+    /// reported like [`Self::EntityDisabled`].
+    #[error("the login is barred")]
+    LoginBarred(BarId),
     /// The record of an invalid token still has the chosen ID.
     #[error(
         "id: an expired or revoked token with this ID is still being cleaned up; retry shortly, or \
@@ -96,6 +100,12 @@ pub enum MissingPrivilege {
     /// No token can be created for a disabled entity.
     #[error("permission denied: the entity with this entity_alias is disabled")]
     EntityDisabled,
+    /// No entity can be created for an alias that was removed from a disabled one.
+    #[error(
+        "permission denied: this entity_alias was removed from a disabled entity; to allow it again, \
+         create the alias"
+    )]
+    AliasBarred,
     /// The target token is outside the subtree of the request's namespace.
     #[error("permission denied: the token does not belong to this namespace or a descendant")]
     OtherNamespace,
@@ -190,9 +200,10 @@ impl TokenError {
             Self::InvalidToken | Self::NotUsableHere => ErrorKind::Unauthenticated,
             Self::NotFound | Self::RoleNotFound => ErrorKind::NotFound,
             Self::NotGranted(_) | Self::PermissionDenied(_) => ErrorKind::PermissionDenied,
-            Self::InvalidArgument { .. } | Self::WrongCredentials | Self::EntityDisabled => {
-                ErrorKind::InvalidArgument
-            }
+            Self::InvalidArgument { .. }
+            | Self::WrongCredentials
+            | Self::EntityDisabled
+            | Self::LoginBarred(_) => ErrorKind::InvalidArgument,
             Self::CleanupPending => ErrorKind::Unavailable,
             Self::FailedPrecondition(_) | Self::VersionTooLow(_) => ErrorKind::FailedPrecondition,
             Self::QuotaExceeded(_) => ErrorKind::ResourceExhausted,
@@ -205,7 +216,7 @@ impl TokenError {
         match self {
             Self::InvalidToken | Self::NotUsableHere => "INVALID_TOKEN",
             Self::WrongCredentials => "WRONG_CREDENTIALS",
-            Self::EntityDisabled => "ENTITY_DISABLED",
+            Self::EntityDisabled | Self::LoginBarred(_) => "ENTITY_DISABLED",
             Self::CleanupPending => "TOKEN_CLEANUP_PENDING",
             Self::NotFound => "TOKEN_NOT_FOUND",
             Self::RoleNotFound => "ROLE_NOT_FOUND",
@@ -214,6 +225,7 @@ impl TokenError {
             | Self::PermissionDenied(
                 MissingPrivilege::NoPolicyRead
                 | MissingPrivilege::EntityDisabled
+                | MissingPrivilege::AliasBarred
                 | MissingPrivilege::OtherNamespace,
             ) => "PERMISSION_DENIED",
             Self::PermissionDenied(MissingPrivilege::NoSudo(_)) => "SUDO_REQUIRED",

@@ -94,7 +94,8 @@ impl<'a> AdmittedLogin<'a> {
     /// `path`. The plan creates the alias's entity if necessary, and updates its external groups.
     ///
     /// # Errors
-    /// Fails if the client's address is outside the bound CIDRs, or the entity is disabled.
+    /// Fails if the client's address is outside the bound CIDRs, the entity is disabled, or the login is
+    /// barred.
     pub fn new(
         context: Context<'a>,
         mount: &'a MountRecord,
@@ -153,7 +154,7 @@ impl<'a> AdmittedLogin<'a> {
     /// # Errors
     /// Fails if storage cannot be read.
     pub fn mfa_constraints(&self) -> Result<MfaConstraints, ReadError> {
-        identity::mfa_constraints(self.context, self.mount, Some(&self.entity))
+        identity::login_constraints(self.context, (self.mount, self.alias), Some(&self.entity))
     }
 
     /// Issues an orphan token that belongs to the user's entity. `renewal` is passed back to the

@@ -67,6 +67,7 @@ pub(crate) use create::plan_token as issue;
 pub use create::{CreateRequest, CreatedToken, create, create_root};
 pub use denial::Denial;
 pub use entity_cleanup::{EntityCursor, clean_up_entities, delete_old_entity_tombstones};
+pub(crate) use entity_revocation::revoke_entity;
 pub use entity_revocation::{EntityPreview, EntityRevocation};
 pub use entry::{
     CallerToken, TokenEntry, TokenType, identify, identify_for_revocation, namespace_of,
@@ -83,8 +84,8 @@ pub use login::{AdmittedLogin, TokenParams, login_to_renew};
 pub use lookup::{TokenInfo, lookup};
 pub use namesakes::{Namesake, Namesakes};
 pub use path_cleanup::{PathCursor, PathProgress, clean_up_path};
-pub use path_revocation::queue_old_path_tombstones;
 pub(crate) use path_revocation::{issues_tokens, revoke_path};
+pub use path_revocation::{queue_old_path_tombstones, revoke_logins};
 pub use related_entities::RelatedEntities;
 pub use renew::{RenewedToken, renew};
 pub use revocations::Revocations;

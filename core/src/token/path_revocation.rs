@@ -15,7 +15,8 @@ use crate::{
     barrier::NameChain,
     random::Random,
     state::{
-        CleanupQueue, CleanupTask, TokenPathTombstones, Txn, Urgency, key_of, range_of, successor,
+        CleanupQueue, CleanupTask, MountRecord, TokenPathTombstones, Txn, Urgency, key_of,
+        range_of, successor,
     },
     types::{
         NamespaceId, Path, UnixMillis,
@@ -67,6 +68,21 @@ pub(crate) fn revoke_path(
     }
     txn.insert_plain::<CleanupQueue>(&CleanupTask::Path(path.clone()), &())?;
     Ok(())
+}
+
+/// Adds the revocation of all tokens from the logins at `route` of an auth method to a transaction.
+///
+/// # Errors
+/// Storage cannot be read, or the tombstone cannot be encrypted.
+pub fn revoke_logins(
+    context: Context<'_>,
+    txn: &mut Txn,
+    mount: &MountRecord,
+    route: &str,
+    random: &mut dyn Random,
+) -> Result<(), TokenError> {
+    let segments = mount.path.segments().chain(route.split('/'));
+    revoke_path(context, txn, &context.view.name_chain(segments), random)
 }
 
 /// Deletes a tombstone that no token needs any more. That of a deleted namespace takes the

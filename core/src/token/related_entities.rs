@@ -76,8 +76,8 @@ fn describe_remaining(earlier: &EarlierEntity) -> Option<String> {
         Succession::Unknown => "it may have had other aliases, which were not recorded",
         Succession::Deleted => {
             return Some(format!(
-                "the deleted entity {} had one of this entity's logins; its tokens are rejected, \
-                 but keep their leases and descendants",
+                "the deleted entity {} had one of this entity's logins; if it was deleted before \
+                 release 0.9.0, its tokens are rejected, but keep their leases and descendants",
                 earlier.id
             ));
         }

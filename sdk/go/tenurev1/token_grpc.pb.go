@@ -70,8 +70,8 @@ type TokenServiceClient interface {
 	// FAILED_PRECONDITION below cluster version 7. Requires `update` and `sudo` on
 	// `auth/token/revoke-entity`.
 	RevokeEntity(ctx context.Context, in *RevokeEntityRequest, opts ...grpc.CallOption) (*RevokeEntityResponse, error)
-	// Counts the valid service tokens by policies, entity and origin. Tokens of deleted entities are
-	// left out. Each page covers up to 1,000 tokens and may be empty. For exact counts, add up the
+	// Counts the valid service tokens by policies, entity and origin.
+	// Each page covers up to 1,000 tokens and may be empty. For exact counts, add up the
 	// equal groups of all pages. The first pages are a uniform sample, so for an estimate, stop early
 	// and divide by the share that `next_page_token` gives. Requires `list` and `sudo` on
 	// `auth/token/accessors`.
@@ -360,8 +360,8 @@ type TokenServiceServer interface {
 	// FAILED_PRECONDITION below cluster version 7. Requires `update` and `sudo` on
 	// `auth/token/revoke-entity`.
 	RevokeEntity(context.Context, *RevokeEntityRequest) (*RevokeEntityResponse, error)
-	// Counts the valid service tokens by policies, entity and origin. Tokens of deleted entities are
-	// left out. Each page covers up to 1,000 tokens and may be empty. For exact counts, add up the
+	// Counts the valid service tokens by policies, entity and origin.
+	// Each page covers up to 1,000 tokens and may be empty. For exact counts, add up the
 	// equal groups of all pages. The first pages are a uniform sample, so for an estimate, stop early
 	// and divide by the share that `next_page_token` gives. Requires `list` and `sudo` on
 	// `auth/token/accessors`.

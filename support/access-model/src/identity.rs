@@ -51,6 +51,9 @@ pub struct Group {
     pub profile: Profile,
     /// Whether logins determine its members.
     pub is_external: bool,
+    /// Whether its auth method is disabled, so that it only restricts its members. A response does not
+    /// show that.
+    pub is_retired: bool,
     /// The keys of the entities that are direct members.
     pub entities: Vec<String>,
     /// The keys of the groups that are direct members.
@@ -111,6 +114,7 @@ impl Group {
         Self {
             profile: Profile::from_response(fields),
             is_external: text(fields, "type") == "external",
+            is_retired: false,
             entities: owned_strings(fields, "member_entity_ids"),
             subgroups: owned_strings(fields, "member_group_ids"),
         }

@@ -17,14 +17,19 @@ const POLICY_FIELDS: [&str; 4] = ["token_policies", "policies", "allowed_policie
 pub struct Subject<'a> {
     /// The entity and all its groups, each with its key.
     pub holders: Vec<(&'a str, &'a Profile)>,
+    /// The keys of the groups that only restrict, because they are reached only through a retired one.
+    pub restricting: BTreeSet<&'a str>,
     /// The values for policy templates.
     pub identity: Identity,
 }
 
 impl Subject<'_> {
-    /// Returns the policies of the entity and of all its groups. A name can repeat.
+    /// Returns the policies that the entity and its groups grant. A name can repeat.
     pub fn policies(&self) -> impl Iterator<Item = &String> {
-        self.holders.iter().flat_map(|(_, holder)| &holder.policies)
+        self.holders
+            .iter()
+            .filter(|(key, _)| !self.restricting.contains(key))
+            .flat_map(|(_, holder)| &holder.policies)
     }
 }
 
@@ -47,8 +52,17 @@ impl Directory {
         }
 
         // Equal memberships must give equal identities.
-        let mut groups = self.effective_groups(direct);
+        let direct = Vec::from_iter(direct);
+        let mut groups = self.effective_groups(direct.iter().copied());
         groups.sort_unstable_by_key(|(key, _)| *key);
+
+        if groups.iter().any(|(_, group)| group.is_retired) {
+            let is_active = |key: &&str| self.groups().get(*key).is_some_and(|one| !one.is_retired);
+            let granting = self.with_ancestors(direct.into_iter().filter(is_active));
+
+            let keys = groups.iter().map(|(key, _)| *key);
+            subject.restricting = keys.filter(|key| !granting.contains(key)).collect();
+        }
 
         for (key, group) in groups {
             subject.holders.push((key, &group.profile));

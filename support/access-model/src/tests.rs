@@ -107,6 +107,23 @@ fn a_subject_has_inherited_policies_and_fills_templates() {
 }
 
 #[test]
+fn a_retired_group_and_its_parents_only_restrict() {
+    let mut directory = directory();
+    let retired = Group {
+        is_retired: true,
+        ..directory.groups()["sso"].clone()
+    };
+    directory.insert_group("sso".to_owned(), retired);
+
+    let subject = directory.subject("eve");
+    assert_eq!(Vec::from_iter(subject.policies()), ["own", "print"]);
+    assert_eq!(Vec::from_iter(subject.restricting), ["all", "ops", "sso"]);
+
+    let with_another_way = directory.subject_with_groups(None, ["sso", "ops"]);
+    assert_eq!(Vec::from_iter(with_another_way.restricting), ["sso"]);
+}
+
+#[test]
 fn a_first_login_has_only_its_reported_groups() {
     let directory = directory();
 

@@ -63,6 +63,7 @@ fn group(
     let mut group = Group {
         profile: profile(world, key, entry),
         is_external: entry.text("type") == "external",
+        is_retired: world.is_retired(entry),
         ..Group::default()
     };
 

@@ -76,8 +76,8 @@ impl Parsed {
 pub(super) struct Usage {
     /// The values of the policy's variables.
     pub values: Vec<Option<String>>,
-    /// Whether the policy grants to the token, or only restricts it.
-    is_granting: bool,
+    /// The values with which it grants, or `None` if it only restricts the token.
+    granting: Option<Vec<Option<String>>>,
 }
 
 /// The names of a token's policies, each with its usage. Within one world, it determines the ACL.
@@ -89,6 +89,8 @@ pub(super) struct Resolved {
     /// Each policy that exists.
     pub policies: BTreeMap<String, (Rc<Parsed>, Usage)>,
     identity: Identity,
+    /// The identity without the groups that only restrict, if it has any.
+    granting_identity: Option<Identity>,
 }
 
 impl Resolved {
@@ -269,27 +271,38 @@ impl<'a> Engine<'a> {
             .collect();
         let identity =
             token.identity_for(policies.iter().flat_map(|(_, parsed)| &parsed.variables));
+        let granting_identity = (!token.restricting_groups.is_empty()).then(|| {
+            let mut granting = identity.clone();
+            granting
+                .groups
+                .retain(|group| !token.restricting_groups.contains(&group.id));
+            granting
+        });
+
         let policies = policies.into_iter().map(|(name, parsed)| {
-            let values = parsed
-                .variables
-                .iter()
-                .map(|variable| token::value(&identity, variable))
-                .collect();
-            let usage = Usage {
-                values,
-                is_granting: token.is_granted(name),
+            let fill = |identity| {
+                let variables = parsed.variables.iter();
+                Vec::from_iter(variables.map(|variable| token::value(identity, variable)))
             };
-            (name.clone(), (parsed, usage))
+
+            let values = fill(&identity);
+            let granting = token.is_granted(name).then(|| {
+                granting_identity
+                    .as_ref()
+                    .map_or_else(|| values.clone(), fill)
+            });
+            (name.clone(), (parsed, Usage { values, granting }))
         });
         Resolved {
             policies: policies.collect(),
             identity,
+            granting_identity,
         }
     }
 
     /// Returns `None` if the limit on the work is reached.
     pub(super) fn compile(&self, token: &Resolved, time: UnixMillis) -> Option<Acl> {
-        let compile = |is_selected: fn(&Usage) -> bool| {
+        let compile = |is_selected: fn(&Usage) -> bool, identity| {
             let selected = token
                 .policies
                 .values()
@@ -298,14 +311,17 @@ impl<'a> Engine<'a> {
 
             let rules: usize = policies.iter().map(|policy| policy.rule_count()).sum();
             self.spend(1 + rules * STEPS_PER_RULE)
-                .then(|| Acl::compile(&policies, Some(&token.identity), time))
+                .then(|| Acl::compile(&policies, Some(identity), time))
         };
 
-        let all = compile(|_| true)?;
-        if token.policies.values().all(|(_, usage)| usage.is_granting) {
+        let all = compile(|_| true, &token.identity)?;
+        let mut usages = token.policies.values().map(|(_, usage)| usage);
+        if usages.all(|usage| usage.granting.as_ref() == Some(&usage.values)) {
             return Some(all);
         }
-        Some(compile(|usage| usage.is_granting)?.bounded_by(all))
+
+        let identity = token.granting_identity.as_ref().unwrap_or(&token.identity);
+        Some(compile(|usage| usage.granting.is_some(), identity)?.bounded_by(all))
     }
 
     pub(super) fn permissions(&self, acl: &Acl, path: &str) -> Permissions {

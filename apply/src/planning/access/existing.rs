@@ -3,19 +3,72 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tenure_backends::AliasName;
+
 use super::{
     Effect,
     compare::{Comparison, Tokens},
-    principals::{Principal, Role},
+    engine::Engine,
+    principals::{Principal, Role, is_user},
     report::{Line, Lines},
     similar::changed_policies,
     token::Token,
 };
 use crate::{
     limits::NAMED_HOLDERS_MAX,
-    model::{address::auth_method, schema::Kind},
+    model::{
+        address::auth_method,
+        schema::Kind,
+        stored::Stored,
+        value::{strings, text},
+    },
     reading::tokens::{Tally, TokenGroup},
 };
+
+const REVOKED: &str = "will be revoked with all children and leases, because of a deleted auth method, user or entity";
+const BLOCKED: &str = "will be rejected, because of a disabled entity";
+
+/// Returns the source paths of the tokens that are revoked with a deleted user.
+fn removed_users(engine: &Engine<'_>) -> BTreeSet<String> {
+    let removed = engine
+        .changes
+        .iter()
+        .filter(|change| change.object.is_none());
+
+    removed
+        .map(|change| &change.address)
+        .filter(|user| {
+            is_user(user)
+                && engine
+                    .before
+                    .has_alias_names(&user.mount, AliasName::StoredUser)
+        })
+        .map(|user| format!("{}/login/{}", user.mount, user.name.to_lowercase()))
+        .collect()
+}
+
+/// Returns the entity IDs of the tokens that are revoked with a deleted entity.
+fn removed_entities<'e>(engine: &Engine<'e>) -> BTreeSet<&'e str> {
+    let removed = engine
+        .changes
+        .iter()
+        .filter(|change| change.object.is_none() && change.address.kind() == Kind::Entity)
+        .filter_map(|change| change.before.as_ref());
+
+    let mut ids = BTreeSet::new();
+    for Stored { data, .. } in removed {
+        let earlier = data["earlier_entities"].as_array().into_iter().flatten();
+
+        for entity in earlier
+            .filter(|one| one["all_aliases_moved"] == true)
+            .chain([data])
+        {
+            ids.insert(text(&entity["id"]));
+            ids.extend(strings(&entity["merged_entity_ids"]));
+        }
+    }
+    ids
+}
 
 /// Tokens that the plan affects alike.
 struct Cohort<'s> {
@@ -70,14 +123,20 @@ impl Comparison<'_> {
             .map(|change| &change.address.mount)
             .collect();
 
+        let removed_users = removed_users(engine);
+        let removed_entities = removed_entities(engine);
+
         let mut cohorts = BTreeMap::new();
-        let mut ended = Tally::default();
+        let mut revoked = Tally::default();
+        let mut blocked = Tally::default();
         let mut lasting = BTreeMap::<&str, Vec<_>>::new();
         for (group, tally) in groups.iter().filter(|(group, _)| !group.is_root()) {
             let entity = entities.get(group.entity_id.as_str()).copied();
             let is_revoked = removed_mounts
                 .iter()
-                .any(|mount| group.login_at(mount).is_some());
+                .any(|mount| group.login_at(mount).is_some())
+                || removed_users.contains(&group.path)
+                || removed_entities.contains(group.entity_id.as_str());
             let [works, will_work] = [0, 1].map(|side| {
                 entity.is_none_or(|index| {
                     self.tokens[index][side]
@@ -86,9 +145,13 @@ impl Comparison<'_> {
                 })
             });
 
-            if is_revoked || !will_work {
+            if is_revoked {
+                revoked.add(tally);
+                continue;
+            }
+            if !will_work {
                 if works {
-                    ended.add(tally);
+                    blocked.add(tally);
                 }
                 continue;
             }
@@ -139,12 +202,11 @@ impl Comparison<'_> {
             lines.entry(label).or_default().extend(own);
         }
 
-        if ended.count > 0 {
-            let line = Line::new(
-                Effect::Loss,
-                "will be rejected, because of a removed auth method, or a disabled or deleted entity",
-            );
-            lines.insert(ended.noun(), BTreeSet::from([line]));
+        for (tally, text) in [(revoked, REVOKED), (blocked, BLOCKED)] {
+            if tally.count > 0 {
+                let line = Line::new(Effect::Loss, text);
+                lines.entry(tally.noun()).or_default().insert(line);
+            }
         }
         self.add_kept_policies(&lasting, lines);
     }

@@ -7,6 +7,7 @@
 //! ```
 
 mod admission;
+mod bars;
 mod bindings;
 mod compare;
 mod descendants;

@@ -8,7 +8,7 @@ use tenure_core::{
 };
 
 use super::{
-    Effect, bindings, compare::Comparison, engine::Engine, engines, links::NewLinks, mfa,
+    Effect, bars, bindings, compare::Comparison, engine::Engine, engines, links::NewLinks, mfa,
     unify::placeholders, world::World,
 };
 use crate::model::address::affects_access;
@@ -128,7 +128,10 @@ impl Engine<'_> {
         }
 
         let engine_lines = self.changes.iter().filter_map(engines::changed);
-        for (label, line) in engine_lines.chain(mfa::changed(self)) {
+        for (label, line) in engine_lines
+            .chain(mfa::changed(self))
+            .chain(bars::changed(self))
+        {
             lines.entry(label).or_default().insert(line);
         }
 

@@ -168,7 +168,12 @@ impl Similar {
                 .filter(|name| self.policies.contains(*name));
             signature.push(format!(
                 "{:?}",
-                (Vec::from_iter(policies), token.identity.aliases.keys())
+                (
+                    Vec::from_iter(policies),
+                    token.identity.aliases.keys(),
+                    &token.restricting,
+                    &token.restricting_groups
+                )
             ));
             values.extend(
                 self.variables
@@ -243,10 +248,10 @@ fn changed_heads(
                 .flatten()
                 .filter(|other| !ptr::eq(one, *other))
             {
-                let own = one
-                    .policies
-                    .keys()
-                    .filter(|name| !other.policies.contains_key(*name));
+                let own = one.policies.keys().filter(|name| {
+                    !other.policies.contains_key(*name)
+                        || one.is_granted(name) != other.is_granted(name)
+                });
                 changed.extend(own.map(String::as_str));
                 has_new_identity |= one.fingerprint() != other.fingerprint();
             }

@@ -14,7 +14,7 @@ use super::{
     world::{Entry, World, group_alias_key},
 };
 use crate::model::{
-    address::{Address, auth_method},
+    address::{Address, TOKEN_METHOD, auth_method},
     names::alias_for_role,
     value::names,
 };
@@ -32,6 +32,8 @@ pub(super) struct Token {
     /// Whether the policies of its entity and groups only restrict the token.
     is_confined: bool,
     pub identity: Identity,
+    /// The IDs of the groups in `identity` that fill only the templates of restrictions.
+    pub restricting_groups: BTreeSet<String>,
     /// The key of the entity.
     pub entity: Option<String>,
     /// The keys of the entity and of all groups.
@@ -74,6 +76,11 @@ impl Token {
         self.policies.contains_key(policy) && !self.restricting.contains(policy)
     }
 
+    fn is_granted_group(&self, id: &str) -> bool {
+        self.identity.groups.iter().any(|group| group.id == id)
+            && !self.restricting_groups.contains(id)
+    }
+
     /// Returns the token with these values in place of its placeholders. A new login also replaces
     /// the metadata of the last one, even for the entity's existing tokens.
     pub fn with_values(&self, values: &Assignment) -> Self {
@@ -107,6 +114,12 @@ impl Token {
         let names = self.policies.keys().chain(other.policies.keys());
         self.restricting = names.filter(|name| !is_granted(name)).cloned().collect();
         self.is_confined |= other.is_confined;
+
+        let restricting = &self.restricting_groups | &other.restricting_groups;
+        self.restricting_groups = restricting
+            .into_iter()
+            .filter(|id| !self.is_granted_group(id) && !other.is_granted_group(id))
+            .collect();
 
         for (name, sources) in &other.policies {
             self.policies
@@ -145,6 +158,7 @@ impl Token {
             metadata,
             Vec::from_iter(aliases),
             Vec::from_iter(groups),
+            &self.restricting_groups,
         )
     }
 
@@ -298,6 +312,16 @@ impl Issuer<'_> {
             Role::Mapping => self.add_mapping(&mut token, &address.path()),
         }
 
+        // With an alias, the role's tokens get that entity's grants instead.
+        if principal.role.is_login()
+            && auth_method(address) == Some(TOKEN_METHOD)
+            && let Some(role) = world.get(address)
+        {
+            token.is_confined = token_role(role.values).has_policy_lists()
+                && !role.values.contains_key("allowed_entity_aliases")
+                && !world.snapshot.predates_version_10;
+        }
+
         let aliases = token.entity.as_ref().and_then(|key| world.aliases.get(key));
         for ((mount, _), alias) in aliases.into_iter().flatten() {
             if let Some(fixed) = fixed_metadata(world, *alias) {
@@ -323,6 +347,7 @@ impl Issuer<'_> {
             .aliases
             .insert(self.world.accessor(mount), alias);
         token.is_identified = true;
+        token.is_disabled = self.world.bars.denies(mount, name);
     }
 
     fn log_in(&self, address: &Address) -> Option<Token> {
@@ -431,9 +456,24 @@ impl Issuer<'_> {
 
     fn add_holders(&self, token: &mut Token, subject: &Subject<'_>) {
         for &(key, holder) in &subject.holders {
-            if let Some(entry) = self.world.objects.get(key) {
-                token.attach(holder.policies.iter().cloned(), &entry.address.to_string());
-                token.holders.push(key.to_owned());
+            let Some(entry) = self.world.objects.get(key) else {
+                continue;
+            };
+
+            let restricting = Vec::from_iter(
+                holder
+                    .policies
+                    .iter()
+                    .filter(|name| subject.restricting.contains(key) && !token.is_granted(name)),
+            );
+            token.attach(holder.policies.iter().cloned(), &entry.address.to_string());
+            token.restricting.extend(restricting.into_iter().cloned());
+            token.holders.push(key.to_owned());
+
+            if !subject.restricting.contains(key) {
+                token.restricting_groups.remove(&holder.id);
+            } else if !token.is_granted_group(&holder.id) {
+                token.restricting_groups.insert(holder.id.clone());
             }
         }
     }

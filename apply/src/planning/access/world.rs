@@ -6,7 +6,7 @@ pub(super) use tenure_access_model::{AliasKey, group_alias_key};
 use tenure_access_model::{AliasOwners, Directory, alias_key, policy_name};
 use tenure_backends::{AliasName, LoginSupport};
 
-use super::directory;
+use super::{bars::Bars, directory};
 use crate::{
     model::{
         address::Address,
@@ -69,11 +69,22 @@ pub(super) struct World<'a> {
     pub entities: AliasOwners,
     /// The key of each alias's external group.
     pub external_groups: AliasOwners,
+    pub bars: Bars,
 }
 
 impl<'a> World<'a> {
     /// Returns the cluster after `changes`.
     pub fn new(snapshot: &'a Snapshot, changes: impl IntoIterator<Item = &'a Change>) -> Self {
+        let mut world = Self::without_bars(snapshot, changes);
+        world.bars = Bars::new(&world);
+        world
+    }
+
+    /// Like [`Self::new`], for computing the bars.
+    pub fn without_bars(
+        snapshot: &'a Snapshot,
+        changes: impl IntoIterator<Item = &'a Change>,
+    ) -> Self {
         let mut objects = BTreeMap::new();
         for stored in snapshot.objects.values().chain(&snapshot.unmanaged) {
             let address = &stored.address;
@@ -122,6 +133,7 @@ impl<'a> World<'a> {
             aliases: BTreeMap::new(),
             entities: BTreeMap::new(),
             external_groups: BTreeMap::new(),
+            bars: Bars::default(),
         };
 
         for entry in Vec::from_iter(world.objects.values().copied()) {
@@ -171,6 +183,28 @@ impl<'a> World<'a> {
             .map(|id| Address::entity(self.snapshot.names.name(id)))
             .filter(|member| has_same_alias && stays(member))
             .collect()
+    }
+
+    /// Returns whether a group keeps the alias of a disabled auth method, and so only restricts.
+    pub fn is_retired(&self, group: Entry<'_>) -> bool {
+        let Some(alias) = group.stored.map(|stored| &stored.data["alias"]) else {
+            return false;
+        };
+        let mount = text(&alias["mount_path"]).trim_end_matches('/');
+
+        let is_retired = match self.get(&Address::new(&GROUP_ALIAS, "", &group.address.name)) {
+            // A method that could not be read is in no world, but is not disabled.
+            Some(new) => {
+                new.unchanged_alias().is_some()
+                    && self
+                        .snapshot
+                        .objects
+                        .contains_key(&Address::for_mount(mount).key())
+                    && self.mount(mount).is_none()
+            }
+            None => mount.is_empty() && alias["id"].is_string(),
+        };
+        is_retired && !self.snapshot.predates_version_10
     }
 
     fn add_alias(&mut self, alias: Entry<'a>) {

@@ -23,6 +23,7 @@ use crate::{
     errors::{NOT_CONFIGURED, UNREACHABLE, external_rejection, external_unreachable},
     external_call::{ExternalCall, ExternalResult},
     fields::{Field, FieldKind},
+    identity::barred,
     ldap::{ACCOUNT_VERSION_ATTRIBUTES, LdapAccount, LdapCall, LdapEntry, LdapOutcome},
     limits::LDAP_GROUPS_QUICK_MAX,
     request::Request,
@@ -108,6 +109,12 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         // The password was correct.
         request.cancel_login_attempt();
         return Err(TokenError::WrongCredentials.into());
+    }
+
+    if let Some(bar) = names::avoided_bar(request, &config, &username, account, &alias.name)? {
+        request.cancel_login_attempt();
+        let error = RequestError::from(TokenError::WrongCredentials);
+        return Err(error.with_log_warning(barred::log_warning(request, bar)));
     }
 
     names::check_mfa_coverage(request, &config, &username, account, &alias.name)?;

@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 
 use tenure_core::{
-    identity::{self, EntityLookup, ResolvedEntity},
+    identity::{self, EntityLookup, MfaConstraints, ResolvedEntity},
     request_error::RequestError,
+    state::{BarId, ReadError},
 };
 use unicode_normalization::UnicodeNormalization;
 
@@ -88,24 +89,9 @@ pub(super) fn check_mfa_coverage(
         return Ok(());
     }
 
-    let constraints = |name: &str| {
-        let record = identity::find(context, EntityLookup::Alias(&request.mount.accessor, name))?;
-        let entity = record
-            .map(|record| ResolvedEntity::new(context, record))
-            .transpose()?;
-        identity::mfa_constraints(context, request.mount, entity.as_ref())
-    };
-
-    let usernames = [&account.usernames[..], &account.ambiguous_usernames[..]].concat();
-    let mut others: BTreeSet<_> = alias_names(config, username, &account.user, &usernames)
-        .into_iter()
-        .flat_map(|name| [lockout_name(&name), name])
-        .collect();
-    others.remove(alias);
-
-    let own = constraints(alias)?;
-    for other in others {
-        if constraints(&other)?
+    let own = constraints(request, alias)?;
+    for other in other_names(config, username, account, alias) {
+        if constraints(request, &other)?
             .keys()
             .any(|name| !own.contains_key(name))
         {
@@ -117,6 +103,50 @@ pub(super) fn check_mfa_coverage(
     }
 
     Ok(())
+}
+
+/// Returns the bar on another of the account's names that the login as `alias` would avoid.
+pub(super) fn avoided_bar(
+    request: &Request<'_>,
+    config: &Config,
+    username: &str,
+    account: &LdapAccount,
+    alias: &str,
+) -> Result<Option<BarId>, ReadError> {
+    for other in other_names(config, username, account, alias) {
+        let own = constraints(request, alias)?;
+        let bar = identity::avoided_bar(request.context, (request.mount, alias), &other, &own)?;
+        if bar.is_some() {
+            return Ok(bar);
+        }
+    }
+
+    Ok(None)
+}
+
+fn constraints(request: &Request<'_>, name: &str) -> Result<MfaConstraints, ReadError> {
+    let context = request.context;
+    let entity = identity::find(context, EntityLookup::Alias(&request.mount.accessor, name))?
+        .map(|record| ResolvedEntity::new(context, record))
+        .transpose()?;
+
+    identity::login_constraints(context, (request.mount, name), entity.as_ref())
+}
+
+/// Returns every name but `alias` under which the account may have had an alias.
+fn other_names(
+    config: &Config,
+    username: &str,
+    account: &LdapAccount,
+    alias: &str,
+) -> BTreeSet<String> {
+    let usernames = [&account.usernames[..], &account.ambiguous_usernames[..]].concat();
+
+    alias_names(config, username, &account.user, &usernames)
+        .into_iter()
+        .flat_map(|name| [lockout_name(&name), name])
+        .filter(|name| name != alias)
+        .collect()
 }
 
 /// Returns the names that the account's alias can have, in order of preference.

@@ -7,7 +7,7 @@ mod tests;
 
 use tenure_core::{
     request_error::RequestError,
-    token::{TokenError, TokenPrecondition},
+    token::{self, TokenError, TokenPrecondition},
     types::{Meta, Secret, text},
 };
 
@@ -87,7 +87,7 @@ const ENDPOINTS: &[Endpoint] = &[
         Verb::Delete,
         "users/{name}",
         delete,
-        "Delete a user. The user's tokens can no longer be renewed.",
+        "Delete a user, and revoke the tokens from its logins with their children and leases.",
     ),
     Endpoint {
         fields: &[PASSWORD.required()],
@@ -209,7 +209,13 @@ fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    request.delete::<User>(&name(request));
+    let name = name(request);
+    request.delete::<User>(&name);
+
+    // This also ends the tokens of a user whom an earlier release deleted.
+    let route = format!("login/{name}");
+    let Scope { context, mount, .. } = request.scope;
+    token::revoke_logins(context, &mut request.txn, mount, &route, request.random)?;
     Ok(Reply::default())
 }
 

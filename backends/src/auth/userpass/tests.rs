@@ -256,7 +256,7 @@ fn token_is_renewable_while_user_is_unchanged() {
     set_policies(&mut cluster, "maker,p");
     assert_eq!(reason(cluster.renew(&ann)), "OK");
     cluster.delete("auth/up/users/ann").unwrap();
-    assert_eq!(reason(cluster.renew(&ann)), "NOT_RENEWABLE");
+    assert_eq!(reason(cluster.renew(&ann)), "INVALID_TOKEN");
 }
 
 #[test]
@@ -355,4 +355,42 @@ fn deprecated_names_are_not_stored_below_cluster_version_3() {
     let read = cluster.read(user).unwrap();
     assert_eq!(read["token_policies"], json!(["q"]));
     assert!(read.get("policies").is_none());
+}
+
+#[test]
+fn deleting_a_user_revokes_only_the_tokens_of_its_earlier_logins() {
+    let mut cluster = TestCluster::new(1);
+    cluster.mount("auth/team/up", &BACKEND);
+    let log_in = |cluster: &mut TestCluster, name: &str, token_type: &str| {
+        let user = json!({"password": "secret", "token_type": token_type});
+        cluster
+            .write(&format!("auth/team/up/users/{name}"), user)
+            .unwrap();
+
+        let path = format!("auth/team/up/login/{name}");
+        cluster
+            .log_in(&path, json!({"password": "secret"}))
+            .unwrap()
+            .id
+    };
+    let mut tokens = Vec::from(
+        [("Änn", "service"), ("ÄNN", "batch"), ("änna", "service")]
+            .map(|(name, token_type)| log_in(&mut cluster, name, token_type)),
+    );
+
+    cluster.delete("auth/team/up/users/änN").unwrap();
+    tokens.push(log_in(&mut cluster, "änn", "service"));
+
+    let is_valid = |token: &_| {
+        let found = cluster.commit(|context, _| {
+            let txn = Default::default();
+            tenure_core::token::identify(context, token)
+                .map(|response| tenure_core::token::Plan { txn, response })
+        });
+        found.is_ok()
+    };
+    assert_eq!(
+        Vec::from_iter(tokens.iter().map(is_valid)),
+        [false, false, true, true]
+    );
 }

@@ -28,11 +28,10 @@ const SAMPLE_TIME: Duration = Duration::from_secs(3);
 pub(super) const HELP: &str = "Above 20,000 tokens, or if counting takes more than 3 seconds, the \
      result is an estimate from a uniform sample, which can miss small groups. A count outside the \
      root namespace is always exact. Batch tokens are not \
-     stored, so they are not counted. Nor are the tokens of deleted entities. The result cannot be \
+     stored, so they are not counted. The result cannot be \
      wrapped. Requires list and sudo on auth/token/accessors.";
 
-const TOKENS_LEFT_OUT: &str = "\nBatch tokens are not stored, so they are not counted. Nor are \
-     the tokens of deleted entities.";
+const TOKENS_LEFT_OUT: &str = "\nBatch tokens are not stored, so they are not counted.";
 
 /// Flags of `tenure token count`.
 #[derive(Args, Clone, Debug)]

@@ -62,11 +62,13 @@ fn existing_and_new_aliases_match_in_any_case_and_keep_their_spelling() {
     assert_eq!(reason(renamed), "INVALID_ARGUMENT");
 
     // No index row outlives its entity, even if the auth method is disabled first.
-    cluster.commit(|context, _| delete(context, &eve)).unwrap();
+    cluster
+        .commit(|context, random| delete(context, &eve, random))
+        .unwrap();
     cluster.write_mounts(Vec::new());
     for row in cluster.rows::<Entities>() {
         cluster
-            .commit(|context, _| delete(context, &row.key))
+            .commit(|context, random| delete(context, &row.key, random))
             .unwrap();
     }
     assert!(cluster.rows::<EntityKeys>().is_empty());
@@ -118,7 +120,14 @@ fn the_largest_allowed_index_fits_in_a_transaction() {
         let mut txn = Txn::default();
         for index in 0..ALIAS_REINDEX_MAX {
             let name = format!("User{index}");
-            find_or_create(context, &mut txn, &mount, &name, Default::default(), random)?;
+            log_in(
+                context,
+                &mut txn,
+                &mount,
+                &name,
+                &Default::default(),
+                random,
+            )?;
         }
         Ok(Plan { txn, response: () })
     });

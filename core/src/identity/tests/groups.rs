@@ -525,7 +525,9 @@ fn merging_moves_aliases_groups_and_tokens() {
     );
     assert!(!tokens.iter().any(|token| cluster.is_valid(&token.id)));
     for id in [a, enabled] {
-        cluster.commit(|context, _| delete(context, &id)).unwrap();
+        cluster
+            .commit(|context, random| delete(context, &id, random))
+            .unwrap();
     }
     assert!(cluster.rows::<EntityKeys>().is_empty() && cluster.membership_rows() == [0; 3]);
 }

@@ -117,7 +117,7 @@ fn random_changes_match_the_model() {
             }
             _ => {
                 cluster
-                    .commit(|context, _| delete(context, &entities[user]))
+                    .commit(|context, random| delete(context, &entities[user], random))
                     .unwrap();
                 pairs.retain(|(member, _)| *member != entity);
                 entities[user] = log_in(&mut cluster, USERS[user], &[]);

@@ -112,7 +112,7 @@ impl Fixture {
 
     fn delete(&mut self, entity: EntityId) {
         self.cluster
-            .commit(|context, _| delete(context, &entity))
+            .commit(|context, random| delete(context, &entity, random))
             .unwrap();
     }
 
@@ -220,9 +220,13 @@ fn an_entity_that_had_the_same_login_under_another_alias_is_named() {
     fixture.delete(declared);
 
     let ann = fixture.log_in(0, "ann").entity;
-    for earlier in [&deleted, &renamed, &moved] {
+    for earlier in [&deleted, &renamed] {
         fixture.assert_only_names(ann, earlier);
     }
+    assert!(
+        !fixture.cluster.is_valid(&moved.token),
+        "the deletion revokes it"
+    );
     assert!(fixture.revoke(declared).contains(UNKNOWN));
 
     let another_case = fixture.log_in(0, "Ann").entity;

@@ -160,3 +160,30 @@ proptest! {
         let _ = (GroupMembers::read_key(&bytes), MembershipCounts::read_key(&bytes));
     }
 }
+
+#[test]
+fn barred_login_encoding_is_stable() {
+    let [mount, name] = [3, 4].map(|byte| NameHash::from_slice(&[byte; 16]).unwrap());
+    let id = BarId { mount, name };
+    let bar = BarredLogin {
+        mount: "m".into(),
+        names: ["n".to_owned()].into(),
+        entity: entity().id,
+        disabled: true,
+        enforcements: ["e".to_owned()].into(),
+        group_enforcements: ["g".to_owned()].into(),
+        created: UnixMillis::new(5),
+    };
+
+    let expected = format!(
+        "080112016d1a016e2210{}28013201653a01674005",
+        "01".repeat(16)
+    );
+    assert_eq!(hex::encode(&*BarredLogins::encode(&bar)), expected);
+    assert_eq!(
+        hex::encode(key_of::<BarredLogins>(&id)),
+        format!("0269{id}")
+    );
+    assert_eq!(BarId::parse(&id.to_string()), Some(id));
+    assert_round_trip::<BarredLogins>(&id, &bar);
+}

@@ -3,11 +3,9 @@
 use crate::{
     cluster_version::{self, ClusterVersion},
     identity::{self, ResolvedEntity},
-    mount::token_mount,
     random::Random,
     state::{TokenRoleRecord, Txn},
     token::{Context, MissingPrivilege, TokenError, matches_glob},
-    types::Meta,
 };
 
 const FIELD: &str = "entity_alias";
@@ -35,11 +33,13 @@ pub(super) fn entity(
         return Err(TokenError::argument(FIELD, problem));
     }
 
-    let mount = token_mount(context.view)?;
-    let entity = identity::find_or_create(context, txn, &mount, name, Meta::default(), random)?;
-    if entity.disabled {
+    let entity = match identity::entity_for_token(context, txn, name, random) {
+        Err(TokenError::LoginBarred(_)) => Err(MissingPrivilege::AliasBarred.into()),
+        entity => entity,
+    }?;
+    if entity.record().disabled {
         return Err(MissingPrivilege::EntityDisabled.into());
     }
 
-    Ok(ResolvedEntity::new(context, entity)?)
+    Ok(entity)
 }

@@ -63,7 +63,7 @@ impl TestCluster {
     }
 
     /// Runs at most `steps` steps of one pass.
-    pub(super) fn clean_up_entities(&mut self, steps: usize) {
+    pub(crate) fn clean_up_entities(&mut self, steps: usize) {
         let mut cursor = None;
         for _ in 0..steps {
             cursor = self.entity_step(cursor);
@@ -267,7 +267,7 @@ fn the_entity_must_be_unambiguous_and_the_result_says_whether_it_can_log_in() {
     assert!(notes(&mut cluster).contains("cannot log in again"));
 
     cluster
-        .commit(|context, _| identity::delete(context, &id))
+        .commit(|context, random| identity::delete(context, &id, random))
         .unwrap();
     assert!(notes(&mut cluster).contains("no entity has this ID"));
 }

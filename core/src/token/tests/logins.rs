@@ -261,7 +261,7 @@ fn tokens_of_a_disabled_or_deleted_entity_are_rejected() {
     assert_eq!(validity(&cluster), [true, true, false]);
 
     cluster
-        .commit(|context, _| identity::delete(context, &entity))
+        .commit(|context, random| identity::delete(context, &entity, random))
         .unwrap();
     assert_eq!(validity(&cluster), [false; 3]);
     let new = cluster
@@ -287,8 +287,8 @@ fn request_conflicts_with_disabling_or_deleting_its_entity() {
     let (_, change) = plan(&mut cluster, |context, random| {
         identity::write(context, Some(&entity), disabled(true), random)
     });
-    let (_, deletion) = plan(&mut cluster, |context, _| {
-        identity::delete(context, &entity)
+    let (_, deletion) = plan(&mut cluster, |context, random| {
+        identity::delete(context, &entity, random)
     });
     assert!(conflict(&reads, change) && conflict(&reads, deletion));
 }

@@ -179,10 +179,19 @@ export class LoadedDirectory implements Directory {
   /** A filtered list looks complete, so only the token's policies can reveal it. */
   private async checkListFilters(): Promise<void> {
     const { signal } = this;
-    const lookup = read<{ policies?: string[]; identity_policies?: string[] }>("auth/token/lookup-self", { signal });
-    const token = await orElse(lookup, undefined, "denied");
+    interface Lookup {
+      policies?: string[];
+      identity_policies?: string[];
+      confined?: boolean;
+    }
+    const token = await orElse(read<Lookup>("auth/token/lookup-self", { signal }), undefined, "denied");
     const names = new Set([...(token?.policies ?? []), ...(token?.identity_policies ?? [])]);
     if (names.has("root")) return;
+
+    if (token?.confined) {
+      this.hasAllEntities = false;
+      this.gaps.push("Your token is confined, so the policies of its entity may hide users from lists.");
+    }
 
     await mapLimited([...names], CONCURRENT_READS, async (name) => {
       const request = read<{ policy: string }>(`sys/policies/acl/${name}`, { signal, namespace: homeNamespace() });

@@ -41,6 +41,7 @@ export function TokenFacts({ token, linked }: { token: TokenInfo; linked: boolea
               "Identity policies",
               <PolicyLinks names={token.identityPolicies} foreign={foreign} />,
             ],
+            token.confined && ["Confined", "The policies of its entity restrict it, but grant it nothing"],
             ["Issued by", token.path],
             roleOf(token) !== "" && ["Role", roleOf(token)],
             token.entityId !== "" && ["Entity", <IdentityLink id={token.entityId} names={names} />],

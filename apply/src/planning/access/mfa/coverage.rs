@@ -80,6 +80,28 @@ impl<'w> Coverage<'w> {
             .collect()
     }
 
+    /// Returns the names of the enforcements that cover an entity whichever groups `mount` reports.
+    pub fn lasting(&self, entity: &str, mount: &str) -> BTreeSet<String> {
+        let accessor = self.world.accessor(mount);
+        let groups = self
+            .world
+            .directory
+            .groups_after_login(Some(entity), &accessor, []);
+
+        self.for_login(None, Some(entity), groups)
+            .into_iter()
+            .filter(|_| mount != TOKEN_METHOD)
+            .map(|enforced| enforced.entry.address.name.clone())
+            .collect()
+    }
+
+    /// Returns whether an enforcement exists, but does not cover every login at `mount`.
+    pub fn is_avoidable(&self, name: &str, mount: &str) -> bool {
+        self.all.iter().any(|Enforced { entry, rule }| {
+            entry.address.name == name && !rule.covers_mount(mount, self.world.method_type(mount))
+        })
+    }
+
     /// Returns the enforcements on a login with this entity and exactly these direct groups.
     pub(super) fn for_login(
         &self,
@@ -212,6 +234,13 @@ impl<'w> Coverage<'w> {
 
     /// Returns the enforcements on `logins` that have no equivalent in `other`.
     pub(super) fn missing_from(&self, other: &Coverage<'_>, logins: &Logins) -> Vec<Entry<'w>> {
+        if let LoginSet::EntityAlias(alias @ (mount, name)) = &logins.set
+            && !other.world.entities.contains_key(alias)
+            && other.world.bars.denies(mount, name)
+        {
+            return Vec::new();
+        }
+
         self.matching(logins)
             .into_iter()
             .filter(|enforced| !other.implies(logins, &enforced.rule))

@@ -123,3 +123,29 @@ fn a_late_code_restores_no_group_that_a_renewal_removed() {
         assert_eq!(is_member(&mut cluster), expected == "OK");
     }
 }
+
+#[test]
+fn another_name_of_the_account_does_not_avoid_a_bar() {
+    for is_disabled in [false, true] {
+        let settings =
+            json!({"username_as_alias": true, "case_sensitive_names": true, "userattr": "cn"});
+        let (mut cluster, _) = setup(settings);
+        let entity = log_in(&mut cluster, "ann lee", "pw").unwrap().info.entity;
+        let entity = entity.unwrap().to_string();
+
+        let path = format!("identity/entity/id/{entity}");
+        if is_disabled {
+            cluster.write(&path, json!({"disabled": true})).unwrap();
+        } else {
+            enforce(&mut cluster, "identity_entity_ids", &json!(entity));
+        }
+        cluster.delete(&path).unwrap();
+
+        let wrong_password = log_in(&mut cluster, "ann lee", "other").unwrap_err();
+        for spelling in ["ann lee", "ANN LEE", "ann  lee", "ａnn lee"] {
+            let error = log_in(&mut cluster, spelling, "pw").unwrap_err();
+            assert_eq!(error.message, wrong_password.message, "{spelling}");
+            assert!(error.log_warning.unwrap().contains("entity-alias/barred/"));
+        }
+    }
+}

@@ -1,5 +1,6 @@
 //! Tests of login MFA. Users log in with AppRoles, which need no password hash.
 
+mod bars;
 mod codes;
 mod configuration;
 mod entities;

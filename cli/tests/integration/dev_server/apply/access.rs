@@ -195,7 +195,7 @@ fn a_confined_token_has_the_restrictions_of_its_entity_but_not_its_grants() {
         .unwrap();
     assert_eq!(
         confined.lines().nth(1).unwrap().trim(),
-        "gains read on kv/hr/*"
+        "gains read on kv/hr/* (such as kv/hr/x)"
     );
 
     let with_grant = server.plan("", &config.replace(r#"\"sudo\""#, r#"\"sudo\", \"list\""#));

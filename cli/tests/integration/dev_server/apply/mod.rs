@@ -9,6 +9,7 @@ mod namespaces;
 mod order;
 mod property;
 mod prune;
+mod removal;
 mod review;
 mod review_namespaces;
 mod scale;

@@ -72,11 +72,16 @@ impl Model {
                 }
             }
             EntityStep::Delete(number) => {
-                let person = &mut self.people[number % count];
+                let person = number % count;
+                let id = self.people[person].id;
                 self.cluster
-                    .commit(|context, _| identity::delete(context, &person.id))
+                    .commit(|context, random| identity::delete(context, &id, random))
                     .unwrap();
-                person.is_deleted = true;
+
+                self.people[person].is_deleted = true;
+                for node in 0..self.nodes.len() {
+                    self.nodes[node].revoked |= self.entity_of(node) == Some(person);
+                }
             }
         }
     }
@@ -102,7 +107,9 @@ impl Model {
         };
         let created = match self.cluster.create_with_ci_role(caller, request) {
             Err(
-                TokenError::PermissionDenied(MissingPrivilege::EntityDisabled)
+                TokenError::PermissionDenied(
+                    MissingPrivilege::EntityDisabled | MissingPrivilege::AliasBarred,
+                )
                 | TokenError::FailedPrecondition(TokenPrecondition::TooDeep),
             ) => return,
             created => created.unwrap(),

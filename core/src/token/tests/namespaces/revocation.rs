@@ -70,7 +70,7 @@ fn an_ancestor_revokes_an_entity_by_id_even_after_its_deletion() {
         let id = tokens[0].info.entity.unwrap();
         if is_deleted {
             cluster
-                .commit(|context, _| identity::delete(context, &id))
+                .commit(|context, random| identity::delete(context, &id, random))
                 .unwrap();
         }
 
