@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use super::{
-    EnforcementKey, MfaConstraints, ResolvedEntity, auth_mount, direct_groups,
-    enforcement::{add_matching, covering_identity},
+    MfaConstraints, ResolvedEntity, auth_mount, direct_groups,
+    enforcement::{add_matching, covering_identity, covering_mount},
     fold_case, mfa_constraints,
     table::{index_key, upsert},
 };
@@ -179,12 +179,9 @@ impl<'a> BarChanges<'a> {
         };
 
         // Creating a token never needs a code.
-        let unavoidable = mfa_constraints(context, &mount, None)?;
+        let unavoidable = covering_mount(context, &mount)?;
         for names in [&mut added.enforcements, &mut added.group_enforcements] {
-            names.retain(|name| {
-                !is_token_accessor(&alias.mount)
-                    && !unavoidable.contains_key(&EnforcementKey::local(context, name))
-            });
+            names.retain(|name| !is_token_accessor(&alias.mount) && !unavoidable.contains(name));
         }
         if added == Restrictions::default() {
             return Ok(());

@@ -144,9 +144,26 @@ pub(super) fn covering_identity(
     context: Context<'_>,
     entity: &ResolvedEntity,
 ) -> Result<BTreeSet<String>, ReadError> {
+    matching_names(context, |enforcement| covers_entity(enforcement, entity))
+}
+
+/// Returns the names of this namespace's enforcements that cover every login at `mount`.
+pub(super) fn covering_mount(
+    context: Context<'_>,
+    mount: &MountRecord,
+) -> Result<BTreeSet<String>, ReadError> {
+    matching_names(context, |enforcement| {
+        targets(enforcement).covers_mount(&mount.accessor, &mount.backend)
+    })
+}
+
+fn matching_names(
+    context: Context<'_>,
+    is_match: impl Fn(&MfaEnforcement) -> bool,
+) -> Result<BTreeSet<String>, ReadError> {
     let mut constraints = MfaConstraints::new();
     add_matching(context, &mut constraints, |_, enforcement| {
-        covers_entity(enforcement, entity)
+        is_match(enforcement)
     })?;
 
     Ok(constraints.into_keys().map(|key| key.name).collect())
