@@ -13,7 +13,7 @@ use super::{
     world::{AliasKey, World},
 };
 use crate::{
-    model::{names::role_of_alias, schema::Kind},
+    model::{address::Address, names::role_of_alias, schema::Kind},
     reading::bars::StoredBar,
 };
 
@@ -24,9 +24,14 @@ pub(super) struct Bar {
     is_certain: bool,
 }
 
-/// The bars of a world, by their auth method and their name with its case folded.
+/// The bars of a world.
 #[derive(Default)]
-pub(super) struct Bars(BTreeMap<AliasKey, Bar>);
+pub(super) struct Bars {
+    /// Those of logins without an alias, by their auth method and their name with its case folded.
+    denying: BTreeMap<AliasKey, Bar>,
+    /// The enforcements that the other logins keep, by their alias.
+    kept: BTreeMap<AliasKey, BTreeSet<String>>,
+}
 
 impl Bars {
     /// Returns the stored bars that still apply in `world`, and those that its changes add.
@@ -37,6 +42,10 @@ impl Bars {
         }
 
         let coverage = Coverage::new(world);
+        let stored_aliases = BTreeSet::from_iter(
+            stored_aliases(world).map(|(alias, name)| world.alias_key(&alias.mount, name)),
+        );
+
         let mut bars = Self::default();
         for bar in world.snapshot.bars.iter().chain(&removed) {
             let StoredBar { mount, name, .. } = bar;
@@ -45,13 +54,20 @@ impl Bars {
             };
 
             let is_certain = bar.is_disabled || applies(&bar.enforcements);
-            if (is_certain || applies(&bar.group_enforcements))
+            let alias = world.alias_key(mount, name);
+
+            if world.entities.contains_key(&alias) {
+                // Creating the alias lifts the bar.
+                if stored_aliases.contains(&alias) {
+                    let kept = bars.kept.entry(alias).or_default();
+                    kept.extend(bar.enforcements.iter().cloned());
+                }
+            } else if (is_certain || applies(&bar.group_enforcements))
                 && world.mount(mount).is_some()
-                && !world.entities.contains_key(&world.alias_key(mount, name))
             {
                 let label = label(world, bar);
                 let key = (mount.clone(), fold_case(name));
-                bars.0.insert(key, Bar { label, is_certain });
+                bars.denying.insert(key, Bar { label, is_certain });
             }
         }
 
@@ -60,51 +76,85 @@ impl Bars {
 
     /// Returns whether a login without an alias is certainly denied.
     pub fn denies(&self, mount: &str, name: &str) -> bool {
-        let bar = self.0.get(&(mount.to_owned(), fold_case(name)));
+        let bar = self.denying.get(&(mount.to_owned(), fold_case(name)));
         bar.is_some_and(|bar| bar.is_certain)
+    }
+
+    /// Returns whether the login with this alias keeps an enforcement.
+    pub fn keeps(&self, alias: &AliasKey, enforcement: &str) -> bool {
+        self.kept
+            .get(alias)
+            .is_some_and(|kept| kept.contains(enforcement))
     }
 }
 
-/// Returns a bar for each alias that the world's changes remove from a restricted entity. The order of
-/// the writes is not known, so a restriction counts only if the changes leave it in place.
-fn removed_aliases(world: &World<'_>) -> Vec<StoredBar> {
-    let snapshot = world.snapshot;
-    let removed = Vec::from_iter(snapshot.objects.values().filter_map(|stored| {
-        let address = &stored.address;
-        let name = stored.values.get("name")?.as_str()?;
+/// Returns the entity aliases that exist before the plan, each with its name.
+fn stored_aliases<'w>(world: &World<'w>) -> impl Iterator<Item = (&'w Address, &'w str)> + use<'w> {
+    world
+        .snapshot
+        .objects
+        .values()
+        .filter(|stored| stored.address.kind() == Kind::EntityAlias)
+        .filter_map(|stored| Some((&stored.address, stored.values.get("name")?.as_str()?)))
+}
 
-        let is_removed = address.kind() == Kind::EntityAlias
-            && !world
-                .entities
-                .contains_key(&world.alias_key(&address.mount, name));
-        is_removed.then_some((address, name))
+/// Returns the bars for the aliases that the world's changes remove. The order of the writes is not
+/// known, so a restriction counts only if the changes leave it in place.
+fn removed_aliases(world: &World<'_>) -> Vec<StoredBar> {
+    let removed = Vec::from_iter(stored_aliases(world).filter(|(alias, name)| {
+        !world
+            .entities
+            .contains_key(&world.alias_key(&alias.mount, name))
     }));
     if removed.is_empty() {
         return Vec::new();
     }
 
-    let before = World::without_bars(snapshot, []);
+    let before = World::without_bars(world.snapshot, []);
     let coverages = [&before, world].map(Coverage::new);
 
-    let bars = removed.into_iter().filter_map(|(alias, name)| {
-        let owner = alias.owner()?;
-        let is_disabled = [Some(before.get(&owner)?), world.get(&owner)]
+    let mut bars = Vec::new();
+    for (alias, name) in removed {
+        let Some(owner) = alias.owner().and_then(|owner| before.get(&owner)) else {
+            continue;
+        };
+        let key = owner.address.key();
+        let bar = |mount: &str, name: &str, enforcements| StoredBar {
+            mount: mount.to_owned(),
+            name: name.to_owned(),
+            is_disabled: false,
+            enforcements,
+            group_enforcements: BTreeSet::new(),
+        };
+
+        let is_disabled = [Some(owner), world.get(owner.address)]
             .iter()
             .flatten()
             .all(|entity| entity.values.contains_key("disabled"));
         let [old, new] = coverages
             .each_ref()
-            .map(|coverage| coverage.lasting(&owner.key(), &alias.mount));
-
-        Some(StoredBar {
-            mount: alias.mount.clone(),
-            name: name.to_owned(),
+            .map(|coverage| coverage.lasting(&key, &alias.mount));
+        bars.push(StoredBar {
             is_disabled,
-            enforcements: &old & &new,
-            group_enforcements: BTreeSet::new(),
-        })
-    });
-    bars.collect()
+            ..bar(&alias.mount, name, &old & &new)
+        });
+
+        // Disabling the auth method removes no alias from the server.
+        if world.mount(&alias.mount).is_some() {
+            let reported = before
+                .directory
+                .reported_groups(&key, &before.accessor(&alias.mount));
+            let [old, new] = coverages
+                .each_ref()
+                .map(|coverage| coverage.for_reported(&reported));
+
+            for ((mount, _), other) in world.aliases.get(&key).into_iter().flatten() {
+                bars.push(bar(mount, other.text("name"), &old & &new));
+            }
+        }
+    }
+
+    bars
 }
 
 fn label(world: &World<'_>, StoredBar { mount, name, .. }: &StoredBar) -> String {
@@ -121,7 +171,7 @@ fn label(world: &World<'_>, StoredBar { mount, name, .. }: &StoredBar) -> String
 
 /// Returns a line for each bar that the plan adds or lifts, with its label.
 pub(super) fn changed(engine: &Engine<'_>) -> Vec<(String, Line)> {
-    let [Bars(before), Bars(after)] = [&engine.before.bars, &engine.after.bars];
+    let [before, after] = [&engine.before.bars.denying, &engine.after.bars.denying];
 
     let barred = if engine.snapshot.predates_version_10 {
         "must be barred, so the plan fails until the cluster version is raised"

@@ -24,7 +24,7 @@ struct Link<'c> {
     mount: &'c str,
     /// Whether the alias takes the place of another one at that auth method.
     is_replacement: bool,
-    /// The policies of external groups that the entity has anyway.
+    /// The policies of external groups that the holder has anyway, or cannot gain.
     held: BTreeSet<&'c String>,
 }
 
@@ -57,7 +57,7 @@ impl<'c> NewLinks<'c> {
                     }
                 }
 
-                links.add(&alias_label(world, alias, *entry), &key, part, &known);
+                links.add(&alias_label(world, alias, *entry), &key, Some(part), &known);
             }
         }
 
@@ -73,24 +73,33 @@ impl<'c> NewLinks<'c> {
         let tokens = &comparison.engine.snapshot.tokens;
 
         let entities = comparison.principals.entities_by_id(before);
-        let mut tallies = BTreeMap::<usize, Tally>::new();
+        let mut tallies = BTreeMap::<(usize, bool), Tally>::new();
         for (group, tally) in &tokens.groups {
             if let Some(index) = entities.get(group.entity_id.as_str()) {
-                tallies.entry(*index).or_default().add(tally);
+                tallies
+                    .entry((*index, group.is_confined))
+                    .or_default()
+                    .add(tally);
             }
         }
 
         for (index, key, part) in parts(comparison, Role::Entity) {
             let owner = &comparison.principals.all[index].label;
-            let label = match tallies.get(&index) {
-                Some(tally) => format!("{} of {owner} ({})", tally.noun(), tally.lifetime()),
-                None if tokens.unlisted.is_some() && comparison.stays(index) => {
-                    format!("any existing token of {owner}")
-                }
-                None => continue,
-            };
+            let known = aliases(before, &key);
 
-            links.add(&label, &key, part, &aliases(before, &key));
+            if tokens.unlisted.is_some() && comparison.stays(index) {
+                links.add(
+                    &format!("any existing token of {owner}"),
+                    &key,
+                    Some(part),
+                    &known,
+                );
+            }
+            for (&(_, is_confined), tally) in tallies.range((index, false)..=(index, true)) {
+                let kind = if is_confined { "confined; " } else { "" };
+                let label = format!("{} of {owner} ({kind}{})", tally.noun(), tally.lifetime());
+                links.add(&label, &key, (!is_confined).then_some(part), &known);
+            }
         }
 
         links.finish(lines);
@@ -125,16 +134,24 @@ impl<'c> NewLinks<'c> {
     }
 
     /// Records a link to each alias of `entity` that is not among the `known` ones.
-    fn add(&mut self, label: &str, entity: &str, part: &'c Token, known: &BTreeSet<&AliasKey>) {
+    fn add(
+        &mut self,
+        label: &str,
+        entity: &str,
+        part: Option<&Token>,
+        known: &BTreeSet<&AliasKey>,
+    ) {
         for alias @ (mount, _) in aliases(self.world, entity) {
             if known.contains(alias) {
                 continue;
             }
 
-            let held = part
-                .policies
-                .keys()
-                .filter(|name| self.group_policies.contains(name));
+            // Without a part, the holder is confined, and gains no group's policy.
+            let held = self
+                .group_policies
+                .iter()
+                .copied()
+                .filter(|name| part.is_none_or(|part| part.is_granted(name)));
             let link = Link {
                 mount,
                 is_replacement: known.iter().any(|(other, _)| other == mount),

@@ -1,8 +1,8 @@
 //! Finds the login enforcements that apply to each auth method, group, entity and alias.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ptr};
 
-use tenure_access_model::{Enforcement, LoginScope};
+use tenure_access_model::{Alias, Enforcement, LoginScope};
 use tenure_backends::MountKind;
 
 use crate::{
@@ -74,7 +74,10 @@ impl<'w> Coverage<'w> {
         let holders = token.holders.iter().map(String::as_str);
         let groups = holders.filter(|key| Some(*key) != entity);
 
-        self.for_login(mount, entity, groups.collect())
+        let mut found = self.for_login(mount, entity, groups.collect());
+        self.add_kept(&mut found, entity, mount);
+
+        found
             .into_iter()
             .map(|enforced| enforced.entry.address.name.as_str())
             .collect()
@@ -93,6 +96,48 @@ impl<'w> Coverage<'w> {
             .filter(|_| mount != TOKEN_METHOD)
             .map(|enforced| enforced.entry.address.name.clone())
             .collect()
+    }
+
+    /// Returns the names of the enforcements that cover these external groups, if they have their alias.
+    pub fn for_reported(&self, groups: &[(&str, &Alias)]) -> BTreeSet<String> {
+        let groups = groups.iter().filter_map(|(group, alias)| {
+            let current = self.world.directory.group_alias(group, &alias.accessor)?;
+            (current.name() == alias.name()).then_some(*group)
+        });
+
+        self.for_login(None, None, groups.collect())
+            .into_iter()
+            .map(|enforced| enforced.entry.address.name.clone())
+            .collect()
+    }
+
+    /// Adds the enforcements that bars keep on an entity's login at `mount`, or on all of its logins.
+    fn add_kept<'s>(
+        &'s self,
+        found: &mut Vec<&'s Enforced<'w>>,
+        entity: Option<&str>,
+        mount: Option<&str>,
+    ) {
+        let aliases = entity.and_then(|key| self.world.aliases.get(key));
+        let logins = aliases
+            .into_iter()
+            .flatten()
+            .map(|(alias, _)| alias)
+            .filter(|(own, _)| own != TOKEN_METHOD && mount.is_none_or(|mount| mount == own));
+        if logins.clone().next().is_none() {
+            return;
+        }
+
+        for enforced in &self.all {
+            let name = &enforced.entry.address.name;
+            if logins
+                .clone()
+                .all(|alias| self.world.bars.keeps(alias, name))
+                && !found.iter().any(|other| ptr::eq(*other, enforced))
+            {
+                found.push(enforced);
+            }
+        }
     }
 
     /// Returns whether an enforcement exists, but does not cover every login at `mount`.
@@ -222,7 +267,9 @@ impl<'w> Coverage<'w> {
         let entity = owners.last().map(|key| key.as_str());
         let groups = owners.iter().map(|key| key.as_str());
 
-        self.covering(&self.world.directory.login_scope(mount, entity, groups))
+        let mut found = self.covering(&self.world.directory.login_scope(mount, entity, groups));
+        self.add_kept(&mut found, entity, mount.map(|(path, _)| path));
+        found
     }
 
     /// Returns whether `logins` need a code that would also satisfy `rule`.

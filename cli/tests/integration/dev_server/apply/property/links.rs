@@ -182,3 +182,54 @@ fn a_link_is_a_gain_only_if_an_external_group_can_add_access() {
         assert_eq!(output.status.code(), Some(code), "{expected}");
     }
 }
+
+#[tokio::test]
+async fn a_login_keeps_the_second_factor_of_a_removed_link() {
+    let site = Site::new();
+    let mut blocks = BTreeMap::from(
+        [
+            ("mfa_method", "phone", json!({ "issuer": "Example" })),
+            ("mfa_enforcement", "e", json!({ "mfa_methods": ["phone"], "groups": ["x"] })),
+            ("group", "x", json!({ "type": "external", "alias": { "jwt": { "name": "x" } } })),
+            ("policy", "app", json!({ "policy": r#"path "kv/*" { capabilities = ["read"] }"# })),
+            ("resource", "auth/approle/role/r", json!({ "token_policies": ["app"] })),
+            (
+                "resource",
+                "auth/jwt/role/r",
+                json!({ "role_type": "jwt", "bound_audiences": "tenure", "user_claim": "sub", "groups_claim": "groups" }),
+            ),
+            (
+                "entity",
+                "ann",
+                json!({ "alias": { "jwt": { "name": "ann" }, "approle": { "name": "role_id(r)" } } }),
+            ),
+        ]
+        .map(|(kind, label, block)| ((kind, label.to_owned()), block)),
+    );
+    let enforcement = ("mfa_enforcement", "e".to_owned());
+    let mut unenforced = blocks.clone();
+    unenforced.remove(&enforcement);
+
+    site.apply(&unenforced).await;
+    site.post(
+        "auth/jwt/login",
+        json!({ "role": "r", "jwt": site.jwt("ann", &["x"], "a") }),
+    );
+    site.apply(&blocks).await;
+
+    let unlinked = json!({ "alias": { "approle": { "name": "role_id(r)" } } });
+    blocks.insert(("entity", "ann".to_owned()), unlinked);
+    site.apply(&blocks).await;
+    let output = site.output.lock().unwrap().clone();
+    assert!(
+        !output.contains("entity \"ann\"\n      no longer needs"),
+        "{output}"
+    );
+
+    let review = site.server.run("tenure access who kv/a");
+    assert!(review.contains("yes (e)"), "{review}");
+
+    blocks.remove(&enforcement);
+    let plan = site.plan(&blocks, &site).await.to_string();
+    assert!(plan.contains("  entity \"ann\"\n"), "{plan}");
+}
