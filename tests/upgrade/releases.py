@@ -51,13 +51,13 @@ RELEASES = [
         version="0.8.0",
         commit="01862f73",
         cluster_version=9,
-        gated_request=("LIST", "identity/entity-alias/barred", {}),
+        gated_request=("DELETE", "identity/entity-alias/barred/" + "0" * 64, {}),
     ),
     Release(
         version="0.7.0",
         commit="a58089a5",
         cluster_version=9,
-        gated_request=("LIST", "identity/entity-alias/barred", {}),
+        gated_request=("DELETE", "identity/entity-alias/barred/" + "0" * 64, {}),
     ),
     Release(
         version="0.6.0",
