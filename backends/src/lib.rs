@@ -38,6 +38,7 @@ pub use dispatch::{
     periodic::{periodic_backends, run_periodic},
     rehearsal::{Rehearsal, Rehearsed},
     renewal::{RenewedLogin, renew_login},
+    restore::correct_mounts,
     rotation::{
         begin_rotation, connections, due_passwords, finish_rotation, record_rotation_error,
         rotating_backends,
@@ -73,8 +74,8 @@ pub use framework::{
     values::Values,
 };
 use framework::{
-    aws_unsupported, errors, expiring, join, mfa, name_template, records, request, secret_bytes,
-    values, watch,
+    aws_unsupported, errors, expiring, join, mfa, name_template, records, request, restore,
+    secret_bytes, values, watch,
 };
 pub use registry::{
     ALL, check_cluster_version, check_mount, check_namespace, has_case_insensitive_aliases,

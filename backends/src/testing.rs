@@ -2,6 +2,7 @@
 
 mod mfa;
 mod namespaces;
+mod restore;
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 

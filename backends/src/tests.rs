@@ -8,6 +8,7 @@ mod namespaces;
 mod node_access;
 mod record;
 mod resources;
+mod restore;
 mod rollback;
 mod spellings;
 

@@ -72,7 +72,8 @@ impl Client {
         Ok(Snapshot { chunks })
     }
 
-    /// Restores a snapshot.
+    /// Restores a snapshot. If this cluster saved it, credentials that were revoked since then stay
+    /// invalid; to restore those too, set `exact` in [`Client::restore_snapshot_with`].
     ///
     /// `open` returns a reader for the file and is called once per attempt. An attempt that may
     /// have succeeded is never retried. `force` allows a snapshot that uses different keys.
@@ -84,9 +85,11 @@ impl Client {
     where
         R: Read + Send + 'static,
     {
-        let recover = false;
-        self.restore_snapshot_with(v1::RestoreOptions { force, recover }, open)
-            .await
+        let options = v1::RestoreOptions {
+            force,
+            ..v1::RestoreOptions::default()
+        };
+        self.restore_snapshot_with(options, open).await
     }
 
     /// Like [`Client::restore_snapshot`], with all options.

@@ -29,6 +29,7 @@ pub mod policy;
 pub mod quota;
 pub mod random;
 pub mod request_error;
+pub mod restore;
 pub mod seal;
 pub mod shared_map;
 pub mod state;

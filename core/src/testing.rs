@@ -1,10 +1,13 @@
 //! Test doubles for tests and simulations: a deterministic random source and an in-memory store.
 //! Not included in production builds.
 
+mod restore;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+pub use self::restore::{Restored, restore};
 use crate::{
     barrier::Barrier,
     cluster_version::ClusterVersion,

@@ -7,6 +7,7 @@
 //! **Invariant:** a transaction is proposed at most once. If the outcome of its entry is unknown,
 //! the submitter gets [`SubmitError::MaybeApplied`] and nothing here retries.
 
+mod gate;
 mod load;
 mod queue;
 mod task;
@@ -25,11 +26,12 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub use self::task::propose;
 pub(crate) use self::{
+    gate::Gate,
     queue::Proposal,
     task::{encode, first_restored_revision},
 };
+pub use self::{gate::KeyFilter, task::propose};
 use self::{queue::Queue, task::SequencerTask};
 use crate::{
     clock::ClusterClock,
@@ -247,6 +249,20 @@ impl Sequencer {
     /// Sets whether ordinary writes are throttled. Waiting writes notice with the next commit.
     pub(crate) fn throttle(&self, is_throttled: bool) {
         self.queue.lock().is_throttled = is_throttled;
+    }
+
+    /// Runs `change` on the restore's gate, between two transactions. Also returns the revision of
+    /// the last transaction before that.
+    pub(crate) fn with_gate<T>(
+        &self,
+        change: impl FnOnce(&mut Option<Gate>) -> T,
+    ) -> (T, Revision) {
+        let changed = {
+            let mut queue = self.queue.lock();
+            (change(&mut queue.gate), queue.last_revision())
+        };
+        self.queue.progress.notify_waiters();
+        changed
     }
 
     /// Returns the writes that are not known to be applied, unless the sequencer has stopped.

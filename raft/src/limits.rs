@@ -14,6 +14,8 @@ pub const FENCE_CLUSTER_VERSION: u32 = 7;
 pub const REMOVAL_CLUSTER_VERSION: u32 = 8;
 /// The cluster version from which the members compare their states.
 pub const STATE_CHECK_CLUSTER_VERSION: u32 = 9;
+/// The cluster version from which a restore can correct the backup's records.
+pub const CORRECTIONS_CLUSTER_VERSION: u32 = 10;
 /// The `format` of a non-voter's join request. An earlier release rejects it, where it would otherwise
 /// ignore the role and make the node a voter.
 pub const NON_VOTER_JOIN_FORMAT: u32 = 2;
@@ -163,6 +165,10 @@ pub const RESTORE_CHUNK_BYTES: usize = 1 << 20;
 pub const RESTORE_BYTES_MAX: u64 = 256 << 30;
 /// Disk space that must remain free in addition to what a restore needs.
 pub const RESTORE_DISK_FREE_BYTES: u64 = 64 << 20;
+/// The decoded frames of a staged backup that are cached while its records are read by key.
+pub const RESTORE_CACHED_FRAMES_MAX: usize = 32;
+/// Maximum keys that a restore records as written since its last look at the state.
+pub const RESTORE_CHANGED_KEYS_MAX: usize = 2_000_000;
 /// Size of each SST file that a restore writes.
 pub const RESTORE_TABLE_BYTES: u64 = 64 << 20;
 

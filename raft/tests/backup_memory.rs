@@ -66,6 +66,7 @@ async fn fill(dir: &Path) {
         restore_id: Bytes::from_static(&RESTORE),
         pieces: chunks,
         sha256,
+        ..SwapIn::default()
     };
     fs::write(dir.join("swap"), activation.encode_to_vec()).expect("write");
     fs::write(dir.join("index"), (index + 1).to_string()).expect("write");

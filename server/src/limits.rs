@@ -146,6 +146,8 @@ pub const SAVES_MAX: usize = 2;
 pub const SAVE_MS_MAX: u64 = 6 * 3_600_000;
 /// A snapshot upload is aborted after stalling for this long.
 pub const RESTORE_IDLE_MS: u64 = 30_000;
+/// The chunks of corrections that a restore plans ahead of staging them.
+pub const RESTORE_CORRECTION_CHUNKS_QUEUED: usize = 2;
 /// Timeout for the final entry of a restore, which writes the whole state.
 pub const RESTORE_SWAP_MS_MAX: u64 = 3_600_000;
 

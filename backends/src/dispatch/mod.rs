@@ -12,6 +12,7 @@ pub(crate) mod namespaces;
 pub(crate) mod periodic;
 pub(crate) mod rehearsal;
 pub(crate) mod renewal;
+pub(crate) mod restore;
 pub(crate) mod rotation;
 pub(crate) mod route;
 pub(crate) mod subscription;

@@ -24,6 +24,7 @@ use super::{
     pattern::{self, Capture},
     request::{Request, Scope},
     resource::Configuration,
+    restore::RestoreHook,
     unknown::reject_unknown,
     unsupported::{SNAPSHOT_PARAMETERS, Unsupported, check_unused_fields},
     watch::WatchSupport,
@@ -80,6 +81,8 @@ pub struct Backend {
     /// The path patterns of the writes that issue a credential or use a key. Usage reports list
     /// them with the reads, as they do every write that returns a lease.
     pub issuing_writes: &'static [&'static str],
+    /// Keeps a restore from reviving the credentials in a mount's records.
+    pub(crate) restore: Option<RestoreHook>,
     /// How its secrets are watched, if they can be.
     pub(crate) watch: Option<&'static WatchSupport>,
 }
@@ -114,6 +117,7 @@ impl Backend {
             min_cluster_version: ClusterVersion::V1,
             configuration: Configuration::excluding(&[]),
             issuing_writes: &[],
+            restore: None,
             watch: None,
         }
     }
@@ -183,6 +187,12 @@ impl Backend {
     /// Declares the writes that issue a credential or use a key.
     pub const fn with_issuing_writes(mut self, patterns: &'static [&'static str]) -> Self {
         self.issuing_writes = patterns;
+        self
+    }
+
+    /// Sets the hook that corrects a mount's records in a restore.
+    pub(crate) const fn with_restore(mut self, hook: RestoreHook) -> Self {
+        self.restore = Some(hook);
         self
     }
 

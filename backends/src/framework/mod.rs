@@ -38,6 +38,7 @@ pub(crate) mod records;
 pub(crate) mod request;
 mod request_fields;
 pub mod resource;
+pub(crate) mod restore;
 pub(crate) mod secret_bytes;
 pub mod setting;
 pub mod support;

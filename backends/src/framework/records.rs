@@ -129,7 +129,7 @@ impl Scope<'_> {
     }
 
     /// Returns the key prefix of the records in a group, or else of all records of the type.
-    fn key_prefix<R: Record>(&self, group: Option<&str>) -> Vec<u8> {
+    pub(super) fn key_prefix<R: Record>(&self, group: Option<&str>) -> Vec<u8> {
         let mut prefix = [self.mount.id.as_bytes().as_slice(), &[R::KIND]].concat();
         if let Some(group) = group {
             prefix.extend(self.key::<R>(group.into()).name.as_bytes());

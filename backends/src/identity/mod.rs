@@ -52,7 +52,8 @@ pub static BACKEND: Backend = Backend::new(
     resources: oidc::RESOURCES,
     excluded: &["*"],
 })
-.with_periodic(run_periodic);
+.with_periodic(run_periodic)
+.with_restore(mfa::correct_restore);
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint {

@@ -31,6 +31,7 @@ mod membership;
 mod merge;
 mod other_case;
 mod resolve;
+mod restore;
 mod table;
 
 #[cfg(test)]
@@ -51,5 +52,6 @@ pub use merge::merge;
 pub use other_case::{SpellingSearch, find_enforced_spelling, fold_case};
 pub use resolve::ResolvedEntity;
 pub(crate) use resolve::{ResolutionId, resolve_token_entity};
+pub(crate) use restore::correct_entities;
 pub(crate) use table::check_name;
 pub use table::{EntityLookup, RecordPage, find, list, read};

@@ -75,6 +75,23 @@ pub(crate) fn tally_token_removal(
     }
 }
 
+/// Records in `txn` the creation of a token that no quota may reject.
+pub(crate) fn tally_token_creation(
+    context: Context<'_>,
+    txn: &mut Txn,
+    record: &TokenRecord,
+) -> Result<(), ReadError> {
+    let table = context.cache.lease_quotas.singleton(context.view)?;
+    if let (Some(table), Some(path)) = (table, counted_path(&record.path)) {
+        let location = CountedPath::Path(record.namespace.clone(), path);
+        let counted = CountedRecord::new(context.view.barrier(), location);
+        for quota in table.covering(&counted) {
+            txn.tally.added.push(quota.id);
+        }
+    }
+    Ok(())
+}
+
 /// Checks the quotas for a new lease with this key, and adds it to the transaction's tally.
 pub(crate) fn admit_lease(
     context: Context<'_>,

@@ -23,7 +23,7 @@ pub use action::{
     ReadQuotaConfig, ReadRateLimit, WriteLeaseCount, WriteQuotaConfig, WriteRateLimit,
 };
 pub use count::{LeaseCountError, LeaseQuotaExceeded, update_lease_counts};
-pub(crate) use count::{admit_lease, admit_token, tally_token_removal};
+pub(crate) use count::{admit_lease, admit_token, tally_token_creation, tally_token_removal};
 pub use error::QuotaError;
 pub(crate) use index::QuotaIndex;
 pub use initial_scan::count_existing;

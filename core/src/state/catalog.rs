@@ -78,6 +78,6 @@ catalog! {
         SealConfigs Keyrings RootKeys ExpirationHolds RotationConfigs ShareDigestSets
         RecoverableRootKeys SelfInits RootKeysBefore StoredRootKeys RecoveryKeys SharesBackups
         EventMarks EventFloor RestoreMarks RateLimits LeaseQuotas LeaseQuotaCreations
-        LeaseQuotaRemovals RunVersions AuditedHeaders OrphanSearches
+        LeaseQuotaRemovals RunVersions AuditedHeaders OrphanSearches RestoreOrigins
     }
 }

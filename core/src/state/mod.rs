@@ -79,6 +79,7 @@
 //! | 103 | [`MountsByType`] | backend type hash, mount ID | same as the row in table 102 |
 //! | 104 | [`DeletionQueue`] | kind, namespace or mount ID | until the deletion is complete |
 //! | 105 | [`BarredLogins`] | accessor hash, name hash | until the name gets a new alias |
+//! | 110 | [`RestoreOrigins`] | cluster ID, revision of a restore | from a restore at cluster version 10 |
 //!
 //! A mount's rows in tables 41 to 45 and 71 are deleted at the latest when it is unmounted.
 
@@ -128,6 +129,7 @@ mod read_set;
 mod recoverable_root_key;
 mod recovery_key;
 mod restore_mark;
+mod restore_origin;
 mod root_key;
 mod root_key_before;
 mod rotation_config;
@@ -205,6 +207,7 @@ pub use read_set::{ReadMark, ViewReadSet};
 pub use recoverable_root_key::RecoverableRootKeys;
 pub use recovery_key::RecoveryKeys;
 pub use restore_mark::RestoreMarks;
+pub use restore_origin::{HistoryId, RestoreOrigins};
 pub use root_key::RootKeys;
 pub use root_key_before::RootKeysBefore;
 pub use rotation_config::{RotationConfig, RotationConfigs};

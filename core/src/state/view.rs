@@ -379,16 +379,33 @@ impl<'a> View<'a> {
             .collect()
     }
 
+    /// Like [`Self::peek`], but returns the rows as they are stored.
+    pub(crate) fn peek_stored(
+        &self,
+        (start, end): (&[u8], &[u8]),
+        limit: usize,
+    ) -> Result<Vec<(Bytes, StoredRecord)>, ReadError> {
+        Ok(self.store.scan(start, end, limit)?)
+    }
+
+    /// Decrypts and decodes a row that [`Self::peek_stored`] has returned.
+    pub(crate) fn decode_stored<T: Table>(
+        &self,
+        storage_key: &[u8],
+        stored: &StoredRecord,
+    ) -> Result<Row<T>, ReadError> {
+        let key = read_key_in::<T>(self.namespace.id(), storage_key);
+        let key = key.ok_or(ReadError::Malformed { table: T::NAME })?;
+        decode_row(self.barrier, key, storage_key, stored)
+    }
+
     fn decode_rows<T: Table>(
         &self,
         found: Vec<(Bytes, StoredRecord)>,
     ) -> Result<Vec<Row<T>>, ReadError> {
-        let malformed = || ReadError::Malformed { table: T::NAME };
-        let row = |(storage_key, stored): (Bytes, StoredRecord)| {
-            let key = read_key_in::<T>(self.namespace.id(), &storage_key).ok_or_else(malformed)?;
-            decode_row(self.barrier, key, &storage_key, &stored)
-        };
-        found.into_iter().map(row).collect()
+        let rows = found.iter();
+        rows.map(|(storage_key, stored)| self.decode_stored(storage_key, stored))
+            .collect()
     }
 }
 

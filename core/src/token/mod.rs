@@ -33,6 +33,7 @@ mod path_cleanup;
 mod path_revocation;
 mod related_entities;
 mod renew;
+mod restore;
 mod revocations;
 mod revoke;
 mod role;
@@ -88,6 +89,7 @@ pub(crate) use path_revocation::{issues_tokens, revoke_path};
 pub use path_revocation::{queue_old_path_tombstones, revoke_logins};
 pub use related_entities::RelatedEntities;
 pub use renew::{RenewedToken, renew};
+pub(crate) use restore::insert_as_orphan;
 pub use revocations::Revocations;
 pub use revoke::{RevokeOutcome, revoke, revoke_orphan};
 pub use role::{

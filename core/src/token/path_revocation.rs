@@ -13,6 +13,7 @@
 use super::{Context, Plan, TokenError};
 use crate::{
     barrier::NameChain,
+    namespace,
     random::Random,
     state::{
         CleanupQueue, CleanupTask, MountRecord, TokenPathTombstones, Txn, Urgency, key_of,
@@ -86,7 +87,7 @@ pub fn revoke_logins(
 }
 
 /// Deletes a tombstone that no token needs any more. That of a deleted namespace takes the
-/// namespace's revision row with it.
+/// namespace's revision row with it, unless a restore has brought the namespace back.
 pub(super) fn delete_tombstone(
     context: Context<'_>,
     txn: &mut Txn,
@@ -97,16 +98,16 @@ pub(super) fn delete_tombstone(
 
     // Only the chain of a whole namespace ends in an ID that has a revision row.
     let last = path.names().last();
-    let revision_key = last
-        .and_then(|last| NamespaceId::from_slice(last.as_bytes()))
-        .map(TokenPathTombstones::revision_key);
+    let Some(id) = last.and_then(|last| NamespaceId::from_slice(last.as_bytes())) else {
+        return Ok(());
+    };
 
-    if let Some(key) = revision_key
-        && view.mod_revision::<TokenPathTombstones>(&key)?.is_some()
+    let key = TokenPathTombstones::revision_key(id);
+    if view.mod_revision::<TokenPathTombstones>(&key)?.is_some()
+        && namespace::find(view, id)?.is_none_or(|record| record.closing)
     {
         txn.delete::<TokenPathTombstones>(&key);
     }
-
     Ok(())
 }
 

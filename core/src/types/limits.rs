@@ -295,3 +295,6 @@ pub const ROTATION_OPERATIONS_MIN: u64 = 1_000_000;
 pub const ROTATION_OPERATIONS_MAX: u64 = 3_865_470_566;
 /// Minimum `interval` for automatic rotation.
 pub const ROTATION_INTERVAL_SECONDS_MIN: u64 = 24 * 60 * 60;
+
+/// Maximum number of returning objects that the report of a restore names.
+pub const RESTORE_RETURNED_OBJECTS_MAX: usize = 100;

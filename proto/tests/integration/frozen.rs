@@ -5,10 +5,10 @@
 use bytes::Bytes;
 use prost::Message;
 use tenure_proto::internal::{
-    Applied, Blank, Command, FenceNotice, FenceProgress, FenceReceipt, Identity, JoinToken,
-    KeyRange, LogEntry, LogId, Membership, Node, OldMember, Operation, Put, Recovery,
-    SnapshotChunk, SnapshotData, SnapshotFile, SnapshotHeader, StoredMembership, Transaction, Vote,
-    VoterSet, log_entry, operation, snapshot_chunk::Part,
+    Applied, Blank, Command, Correction, Corrections, FenceNotice, FenceProgress, FenceReceipt,
+    Identity, JoinToken, KeyRange, LogEntry, LogId, Membership, Node, OldMember, Operation, Put,
+    Recovery, SnapshotChunk, SnapshotData, SnapshotFile, SnapshotHeader, StoredMembership, SwapIn,
+    Transaction, Vote, VoterSet, log_entry, operation, snapshot_chunk::Part,
 };
 
 fn check<M: Message + Default + PartialEq>(message: M, frozen: &str) {
@@ -221,5 +221,39 @@ fn recoveries_and_fences() {
     check(
         recovery,
         "080110021a0020032804321d080712190a0012016e1a120a016e10011a0022070a05080310ac0228053802",
+    );
+}
+
+#[test]
+fn restores_and_their_corrections() {
+    let exact = SwapIn {
+        restore_id: "i".into(),
+        pieces: 2,
+        sha256: "s".into(),
+        ..SwapIn::default()
+    };
+    check(exact.clone(), "0a016910021a0173");
+
+    let corrected = SwapIn {
+        corrections: 3,
+        corrections_sha256: "c".into(),
+        ..exact
+    };
+    check(corrected, "0a016910021a017320032a0163");
+
+    let deleted = Correction {
+        key: "k".into(),
+        ..Correction::default()
+    };
+    let written = Correction {
+        value: Some(Bytes::new()),
+        create_revision: 4,
+        mod_revision: 5,
+        ..deleted.clone()
+    };
+    let corrections = vec![deleted, written];
+    check(
+        Corrections { corrections },
+        "0a030a016b0a090a016b120018042005",
     );
 }

@@ -5,11 +5,17 @@
 //! - [`tenure_backup`]: the file format, with an incremental encoder and decoder.
 //! - [`save()`]: streams a view as frames.
 //! - [`staging`]: stores a file's chunks until the restore is activated.
+//! - [`StagedRecords`]: reads a staged file's records by key.
 
 mod save;
+mod staged_records;
 pub(crate) mod staging;
 
 pub(crate) use tenure_backup::is_backed_up;
 pub use tenure_backup::{BackupFrame, Decoder, FormatError, Summary};
 
-pub use self::save::{SaveError, save, save_with_idle_timeout};
+pub(crate) use self::staged_records::FrameIndex;
+pub use self::{
+    save::{SaveError, save, save_with_idle_timeout},
+    staged_records::StagedRecords,
+};

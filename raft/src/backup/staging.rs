@@ -3,6 +3,8 @@
 //! the log, so a node that was down receives them too. Activation does not copy them to the new
 //! state database.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use super::{BackupFrame, Decoder, FormatError, Summary};
@@ -25,6 +27,11 @@ pub(crate) fn key(restore: &RestoreId, chunk: u64) -> Bytes {
     key.into()
 }
 
+/// Returns the key of a chunk of corrections. These follow all chunks of the file.
+pub(crate) fn correction_key(restore: &RestoreId, chunk: u64) -> Bytes {
+    key(restore, 1 << 63 | chunk)
+}
+
 /// An error from reading staged chunks.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StagedError {
@@ -39,15 +46,16 @@ pub(crate) enum StagedError {
     View(#[from] ViewError),
 }
 
-/// Reads a restore's chunks in order and passes each frame to `visit`. Holds one chunk and one
-/// frame in memory at a time. Blocks.
+/// Reads a restore's chunks in order and passes each frame to `visit`, with its offsets in the
+/// file. Holds one chunk and one frame in memory at a time. Blocks.
 pub(crate) fn read<E: From<StagedError>>(
     view: &View,
     restore: &RestoreId,
     chunks: u64,
-    mut visit: impl FnMut(BackupFrame) -> Result<(), E>,
+    mut visit: impl FnMut(BackupFrame, Range<u64>) -> Result<(), E>,
 ) -> Result<Summary, E> {
     let mut decoder = Decoder::default();
+    let mut start = 0;
     for chunk in 0..chunks {
         let record = view
             .get_uncached(&key(restore, chunk))
@@ -55,7 +63,9 @@ pub(crate) fn read<E: From<StagedError>>(
             .ok_or(StagedError::Missing(chunk))?;
         decoder.push(&record.value);
         while let Some(frame) = decoder.next_frame().map_err(StagedError::from)? {
-            visit(frame)?;
+            let end = decoder.position();
+            visit(frame, start..end)?;
+            start = end;
         }
     }
     Ok(decoder.finish().map_err(StagedError::from)?)

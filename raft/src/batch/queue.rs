@@ -16,7 +16,7 @@ use tenure_proto::internal as wire;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
-    ActivateRestore, ENTRIES_IN_FLIGHT_MAX, Rejection, SubmitError, first_restored_revision,
+    ActivateRestore, ENTRIES_IN_FLIGHT_MAX, Gate, Rejection, SubmitError, first_restored_revision,
     load::Load,
 };
 use crate::{
@@ -71,7 +71,7 @@ impl Queued {
 pub(super) struct Batch {
     pub first_revision: Revision,
     pub transactions: Vec<Queued>,
-    pub restore: Option<wire::SwapIn>,
+    pub restore: Option<Box<wire::SwapIn>>,
     /// The cluster time at which the last transaction entered the queue.
     pub time_ms: u64,
     load: Load,
@@ -130,6 +130,8 @@ pub(super) struct Queue {
     is_closed: bool,
     /// Whether ordinary writes are limited to [`THROTTLED_TRANSACTIONS_MAX`].
     pub is_throttled: bool,
+    /// Set while a restore compares the state with its backup.
+    pub gate: Option<Gate>,
 }
 
 impl Queue {
@@ -150,14 +152,20 @@ impl Queue {
             wake_at: 1,
             is_closed: false,
             is_throttled: false,
+            gate: None,
         }
+    }
+
+    /// Returns the revision of the last transaction that has entered.
+    pub fn last_revision(&self) -> Revision {
+        self.next_revision - 1
     }
 
     /// Returns the writes that are not known to be applied, unless the queue is closed.
     pub fn uncommitted(&self) -> Option<Uncommitted> {
         (!self.is_closed).then(|| {
             let entries = self.rows.iter().cloned().collect();
-            let revision = self.next_revision - 1;
+            let revision = self.last_revision();
             Uncommitted::new(self.sequencer_id, entries, self.applied, revision)
         })
     }
@@ -165,7 +173,11 @@ impl Queue {
     /// Returns whether a proposal has to wait for earlier transactions before it can enter. A
     /// restore does not, because it is the last one.
     pub fn is_full_for(&self, proposal: &Proposal, now: Instant) -> bool {
-        !self.is_closed && proposal.restore.is_none() && self.is_full(proposal.txn.lane, now)
+        let txn = &proposal.txn;
+        let is_paused = || self.gate.as_ref().is_some_and(|gate| gate.blocks(&txn.ops));
+        !self.is_closed
+            && proposal.restore.is_none()
+            && (self.is_full(txn.lane, now) || is_paused())
     }
 
     fn is_full(&self, lane: Lane, now: Instant) -> bool {
@@ -230,6 +242,9 @@ impl Queue {
             visibility = Visibility::AfterCommit;
         }
         self.resolver.record(revision, &ops, visibility);
+        if let Some(gate) = &mut self.gate {
+            gate.record(&ops);
+        }
 
         let open = self
             .batches
@@ -240,7 +255,7 @@ impl Queue {
             Batch {
                 first_revision: revision,
                 transactions: Vec::new(),
-                restore: restore.map(|restore| restore.message),
+                restore: restore.map(|restore| Box::new(restore.message)),
                 time_ms: 0,
                 load: Load::default(),
                 is_dependent: false,

@@ -116,7 +116,7 @@ impl SequencerTask {
             time_ms: batch.time_ms,
             first_revision: batch.first_revision,
             transactions: Vec::with_capacity(batch.transactions.len()),
-            swap_in: batch.restore,
+            swap_in: batch.restore.map(|message| *message),
             time_ahead_ms: self.clock.recorded_offset_ms(),
         };
         let restores = command.swap_in.is_some();

@@ -46,6 +46,7 @@ mod survivors;
 mod voter_sets;
 mod watchdog;
 mod withdrawal;
+mod write_gate;
 mod writer;
 
 use std::{

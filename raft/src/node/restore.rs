@@ -2,10 +2,15 @@
 //! log, then read back and verified. One final log entry activates the restore, replacing the
 //! application's records with the backup's. The application state is unchanged until that entry,
 //! and an aborted restore deletes its chunks.
+//!
+//! Before the activation, the caller can stage corrections to the backup's records. The same entry
+//! applies them.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
+use prost::Message;
 use tenure_platform::{blocking::spawn_blocking, limit};
 use tenure_proto::internal as wire;
 use tokio::{
@@ -13,15 +18,18 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::Node;
+use super::{Node, write_gate::WriteGate};
 use crate::{
     backup::{
-        BackupFrame, FormatError, Summary,
+        BackupFrame, FormatError, FrameIndex, StagedRecords, Summary, is_backed_up,
         staging::{self, RestoreId, StagedError},
     },
-    batch::{ActivateRestore, Proposal, Rejection, SubmitError},
-    limits::{RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES, RESTORE_DISK_FREE_BYTES},
-    txn::{Op, ReadSet, Txn},
+    batch::{ActivateRestore, KeyFilter, Proposal, Rejection, SubmitError},
+    limits::{
+        CORRECTIONS_CLUSTER_VERSION, RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES,
+        RESTORE_DISK_FREE_BYTES,
+    },
+    txn::{Op, ReadSet, Record, Txn},
     types::Revision,
     uncommitted::Visibility,
     view::View,
@@ -61,6 +69,12 @@ pub enum RestoreError {
         /// Version of this cluster.
         cluster: u32,
     },
+    /// Members may not support corrections.
+    #[error(
+        "credentials were revoked or changed since the snapshot, and only cluster version \
+         {CORRECTIONS_CLUSTER_VERSION} can keep them invalid"
+    )]
+    CorrectionsUnsupported,
     /// The snapshot exceeds the size limit.
     #[error("the snapshot exceeds the limit of {RESTORE_BYTES_MAX} bytes")]
     TooLarge,
@@ -110,6 +124,10 @@ pub struct Restore {
     bytes: u64,
     /// Buffered bytes that do not fill a chunk yet.
     buffer: Vec<u8>,
+    /// The number of staged chunks of corrections.
+    corrections: u64,
+    corrections_digest: digest::Context,
+    gate: Option<WriteGate>,
     /// The restore lock. On drop, it moves to the cleanup task.
     guard: Option<OwnedMutexGuard<()>>,
 }
@@ -118,6 +136,8 @@ pub struct Restore {
 pub struct VerifiedBackup {
     /// The file's metadata.
     pub summary: Summary,
+    /// The file's records.
+    pub records: Arc<StagedRecords>,
     /// Revision of the view that the chunks were verified in.
     read_revision: Revision,
 }
@@ -148,6 +168,9 @@ impl Node {
             chunks: 0,
             bytes: 0,
             buffer: Vec::new(),
+            corrections: 0,
+            corrections_digest: digest::Context::new(&SHA256),
+            gate: None,
             guard: Some(guard.map_err(|_| RestoreError::Busy)?),
         };
 
@@ -215,10 +238,17 @@ impl Restore {
         }
 
         let chunk = Bytes::from(std::mem::take(&mut self.buffer));
+        self.commit_chunk(staging::key(&self.id, self.chunks), chunk)
+            .await?;
+        self.chunks += 1;
+        Ok(())
+    }
+
+    async fn commit_chunk(&self, key: Bytes, chunk: Bytes) -> Result<(), RestoreError> {
         let deadline = Instant::now() + CHUNK_TIMEOUT;
         loop {
             let put = Op::Put {
-                key: staging::key(&self.id, self.chunks),
+                key: key.clone(),
                 value: chunk.clone(),
                 create_revision: None,
             };
@@ -228,7 +258,7 @@ impl Restore {
             };
 
             match self.node.submit(txn, deadline).await {
-                Ok(_) => break,
+                Ok(_) => return Ok(()),
                 Err(SubmitError::Overloaded) if Instant::now() + CHUNK_RETRY_DELAY < deadline => {
                     sleep(CHUNK_RETRY_DELAY).await;
                 }
@@ -236,9 +266,6 @@ impl Restore {
                 Err(error) => return Err(RestoreError::Lost(error.to_string())),
             }
         }
-
-        self.chunks += 1;
-        Ok(())
     }
 
     /// Checks every member's free space, because a node stops when its disk is full. Activating the
@@ -282,9 +309,12 @@ impl Restore {
             .map_err(|error| failed(error.to_string()))?;
         let id = self.id;
         let chunks = self.chunks;
+        let chunk_bytes = limit!(RESTORE_CHUNK_BYTES) as u64;
 
         let read = spawn_blocking(move || {
-            let summary = staging::read::<StagedError>(&view, &id, chunks, |frame| {
+            let mut index = FrameIndex::default();
+            let summary = staging::read::<StagedError>(&view, &id, chunks, |frame, offsets| {
+                index.add(&frame, offsets);
                 inspect(&frame);
                 Ok(())
             })?;
@@ -298,10 +328,94 @@ impl Restore {
             Ok(VerifiedBackup {
                 summary,
                 read_revision: view.revision(),
+                records: Arc::new(StagedRecords::new(view, id, chunk_bytes, index)),
             })
         });
 
         read.await.map_err(|error| failed(error.to_string()))?
+    }
+
+    /// Starts to record the keys that are written in these ranges, for [`Self::take_changed_keys`].
+    /// From now on, the restore fails if this node's activation ends.
+    ///
+    /// # Errors
+    /// This node is not active.
+    pub fn watch_writes(&mut self, ranges: Vec<(Bytes, Bytes)>) -> Result<(), RestoreError> {
+        self.gate = None;
+        self.gate = Some(WriteGate::open(&self.node, ranges)?);
+        Ok(())
+    }
+
+    /// Makes writes to the selected application records wait, until the restore is activated or
+    /// dropped. Call [`Self::take_changed_keys`] next, to wait for the writes in progress.
+    ///
+    /// # Errors
+    /// [`Self::watch_writes`] was not called.
+    pub fn pause_writes(&self, keys: KeyFilter) -> Result<(), RestoreError> {
+        self.gate()?.pause(keys);
+        Ok(())
+    }
+
+    /// Returns the watched keys that were written since the last call. Any view that is taken
+    /// afterwards includes all writes from before this call.
+    ///
+    /// # Errors
+    /// Leadership changed, the deadline passed, or too many keys were written.
+    pub async fn take_changed_keys(
+        &self,
+        deadline: Instant,
+    ) -> Result<BTreeSet<Bytes>, RestoreError> {
+        self.gate()?.take_changed(&self.node, deadline).await
+    }
+
+    fn gate(&self) -> Result<&WriteGate, RestoreError> {
+        let gate = self.gate.as_ref();
+        gate.ok_or_else(|| RestoreError::Failed("writes are not watched".to_owned()))
+    }
+
+    /// Stages one chunk of changes to the backup's records. `None` deletes a record, and a later change
+    /// to a key replaces an earlier one. The chunk must fit in a transaction.
+    ///
+    /// # Errors
+    /// The cluster version is too low, a disk is too full, or this node is no longer active.
+    pub async fn correct(
+        &mut self,
+        changes: Vec<(Bytes, Option<Record>)>,
+    ) -> Result<(), RestoreError> {
+        let view = self.node.view().map_err(|_| RestoreError::NotActive)?;
+        if view.cluster_version() < CORRECTIONS_CLUSTER_VERSION {
+            return Err(RestoreError::CorrectionsUnsupported);
+        }
+        drop(view);
+
+        // Every node would stop at a key that it cannot apply.
+        if !changes.iter().all(|(key, _)| is_backed_up(key)) {
+            let problem = "a correction has a reserved key";
+            return Err(RestoreError::Failed(problem.to_owned()));
+        }
+
+        let chunk = Bytes::from(encode_corrections(changes));
+        self.bytes = self.bytes.saturating_add(chunk.len() as u64);
+        if (self.corrections + 1).is_multiple_of(CHUNKS_PER_SPACE_CHECK) {
+            self.check_disk_space().await?;
+        }
+
+        let key = staging::correction_key(&self.id, self.corrections);
+        self.commit_chunk(key, chunk.clone()).await?;
+        self.corrections += 1;
+        self.corrections_digest.update(&chunk);
+        Ok(())
+    }
+
+    /// Returns a revision at which all chunks were staged. Chunks are only ever deleted together, so
+    /// the first one stands for all.
+    fn staged_revision(&self) -> Result<Revision, RestoreError> {
+        let view = self.node.view().map_err(|_| RestoreError::NotActive)?;
+        let is_staged = view.contains_key(&staging::key(&self.id, 0));
+        if !is_staged.map_err(StagedError::from)? {
+            return Err(StagedError::Missing(0).into());
+        }
+        Ok(view.revision())
     }
 
     /// Replaces all application records with those in the file, atomically on all nodes, and
@@ -317,7 +431,19 @@ impl Restore {
         txn: Txn,
         deadline: Instant,
     ) -> Result<Revision, RestoreError> {
-        let writer = self.node.writer().ok_or(RestoreError::NotActive)?;
+        let (writer, staged_revision) = match &self.gate {
+            // Corrections were staged after the verification, and other writes may have filled the
+            // conflict window since.
+            Some(gate) => (gate.writer(&self.node)?, self.staged_revision()?),
+            None => {
+                let writer = self.node.writer().ok_or(RestoreError::NotActive)?;
+                (writer, verified.read_revision)
+            }
+        };
+        let corrections_sha256 = match self.corrections {
+            0 => Bytes::new(),
+            _ => Bytes::copy_from_slice(self.corrections_digest.clone().finish().as_ref()),
+        };
 
         let start = staging::key(&self.id, 0);
         let end = staging::key(&self.id, u64::MAX);
@@ -330,10 +456,12 @@ impl Restore {
                 restore_id: Bytes::copy_from_slice(&self.id),
                 pieces: self.chunks,
                 sha256: Bytes::copy_from_slice(&verified.summary.sha256),
+                corrections: self.corrections,
+                corrections_sha256,
             },
             revision: verified.summary.revision,
             // The chunks must be unchanged since they were verified.
-            staged: (verified.read_revision, chunks),
+            staged: (staged_revision, chunks),
         };
 
         let proposal = Proposal {
@@ -354,6 +482,7 @@ impl Restore {
                     .unwrap_or(Err(SubmitError::MaybeApplied))?;
 
                 // The chunks were discarded with the old state, so no cleanup is needed.
+                self.gate = None;
                 self.guard = None;
                 Ok(revision)
             }
@@ -368,6 +497,24 @@ impl Restore {
             Err(Rejection::Other(error)) => Err(error.into()),
         }
     }
+}
+
+fn encode_corrections(changes: Vec<(Bytes, Option<Record>)>) -> Vec<u8> {
+    let corrections = changes.into_iter().map(|(key, record)| match record {
+        Some(record) => wire::Correction {
+            key,
+            value: Some(record.value),
+            create_revision: record.create_revision,
+            mod_revision: record.mod_revision,
+        },
+        None => wire::Correction {
+            key,
+            ..wire::Correction::default()
+        },
+    });
+
+    let corrections = corrections.collect();
+    wire::Corrections { corrections }.encode_to_vec()
 }
 
 /// Returns the free space that a node needs once it has staged a snapshot of `bytes`.
@@ -390,6 +537,8 @@ fn member_short_of_space(free: Vec<(String, u64)>, needed: u64) -> Option<(Strin
 
 impl Drop for Restore {
     fn drop(&mut self) {
+        // Writes resume before the next restore can take the lock.
+        self.gate = None;
         let Some(guard) = self.guard.take() else {
             return;
         };

@@ -1,5 +1,6 @@
 //! Applies a restore by creating a new generation (state database) from the staged backup's
-//! records, the old generation's membership and node IDs, and the log entry's own writes.
+//! records and their corrections, the old generation's membership and node IDs, and the log entry's
+//! own writes.
 //!
 //! After a crash, the node has either the new generation, or the old one and a log that replays the
 //! entry. Records stream from the staged chunks to SST files one frame at a time, so memory use
@@ -10,6 +11,8 @@ use std::{
     sync::Arc,
 };
 
+use aws_lc_rs::digest::{self, SHA256};
+use prost::Message;
 use rocksdb::{IngestExternalFileOptions, SstFileWriter, WriteBatch};
 use tenure_proto::internal::{self, BackupRecord};
 
@@ -116,6 +119,8 @@ fn prepare(
     }
     fail::fail_point!("swap::ingested");
 
+    write_corrections(before, activation, &new)?;
+
     before.for_each_record(CLUSTER_RECORDS.0, CLUSTER_RECORDS.1, |key, record| {
         let mut stored = Vec::new();
         view::encode_record(
@@ -145,12 +150,7 @@ fn write_tables(
     activation: &internal::SwapIn,
     dir: &Path,
 ) -> Result<Vec<PathBuf>, StateError> {
-    let id = activation
-        .restore_id
-        .as_ref()
-        .try_into()
-        .map_err(|_| StateError::Staged("invalid restore ID".to_owned()))?;
-
+    let id = restore_id(activation)?;
     let options = rocks::state_options(&inner.cache)?;
     let mut tables = TableWriter {
         options: &options,
@@ -160,7 +160,7 @@ fn write_tables(
         buffer: Vec::new(),
     };
 
-    let summary = staging::read::<StateError>(before, &id, activation.pieces, |frame| {
+    let summary = staging::read::<StateError>(before, &id, activation.pieces, |frame, _| {
         if let BackupFrame::Records(records) = frame {
             for record in &records {
                 tables.put(record)?;
@@ -176,6 +176,52 @@ fn write_tables(
     }
 
     tables.finish()
+}
+
+fn restore_id(activation: &internal::SwapIn) -> Result<staging::RestoreId, StateError> {
+    let id = activation.restore_id.as_ref().try_into();
+    id.map_err(|_| StateError::Staged("invalid restore ID".to_owned()))
+}
+
+/// Applies the staged corrections to the new generation, one chunk at a time, and checks their
+/// digest against the entry.
+fn write_corrections(
+    before: &View,
+    activation: &internal::SwapIn,
+    new: &Generation,
+) -> Result<(), StateError> {
+    let invalid = |problem: &str| StateError::Staged(format!("its corrections {problem}"));
+    let id = restore_id(activation)?;
+    let mut digest = digest::Context::new(&SHA256);
+    let mut stored = Vec::new();
+
+    for number in 0..activation.corrections {
+        let chunk = before.get_uncached(&staging::correction_key(&id, number))?;
+        let chunk = chunk.ok_or_else(|| invalid("are incomplete"))?.value;
+        digest.update(&chunk);
+
+        let chunk = internal::Corrections::decode(chunk).map_err(|_| invalid("are malformed"))?;
+        let mut batch = WriteBatch::default();
+        for correction in chunk.corrections {
+            if !is_backed_up(&correction.key) {
+                return Err(invalid("have a reserved key"));
+            }
+            let Some(value) = &correction.value else {
+                batch.delete(&correction.key);
+                continue;
+            };
+
+            let created = correction.create_revision;
+            view::encode_record(&mut stored, created, correction.mod_revision, value);
+            batch.put(&correction.key, &stored);
+        }
+        new.db()?.write_opt(batch, &rocks::state_write_blocking())?;
+    }
+
+    if activation.corrections > 0 && digest.finish().as_ref() != activation.corrections_sha256 {
+        return Err(invalid("do not match the log entry"));
+    }
+    Ok(())
 }
 
 /// Writes records to a sequence of SST files.

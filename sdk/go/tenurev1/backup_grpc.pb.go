@@ -28,6 +28,10 @@ type BackupServiceClient interface {
 	// anything that has expired since the snapshot stays expired. Nothing changes until the whole
 	// file has been received and verified, and an interrupted call leaves nothing behind.
 	//
+	// Unless `exact` is set, a snapshot of this cluster revives no credential that was revoked, spent,
+	// replaced or disabled since it was saved. If the cluster cannot determine those, the call fails
+	// with RESTORE_NEEDS_EXACT.
+	//
 	// Afterwards, expiration is held (see ResumeExpiration). Nodes whose keys differ from the
 	// snapshot's become sealed, and need the snapshot's unseal keys. A use-limited token spends one
 	// use and must have another left.
@@ -144,6 +148,10 @@ type BackupServiceServer interface {
 	// snapshot, on all nodes at once. Members, node IDs, join tokens and cluster time are kept, so
 	// anything that has expired since the snapshot stays expired. Nothing changes until the whole
 	// file has been received and verified, and an interrupted call leaves nothing behind.
+	//
+	// Unless `exact` is set, a snapshot of this cluster revives no credential that was revoked, spent,
+	// replaced or disabled since it was saved. If the cluster cannot determine those, the call fails
+	// with RESTORE_NEEDS_EXACT.
 	//
 	// Afterwards, expiration is held (see ResumeExpiration). Nodes whose keys differ from the
 	// snapshot's become sealed, and need the snapshot's unseal keys. A use-limited token spends one

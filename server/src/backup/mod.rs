@@ -2,15 +2,18 @@
 //! restores one. The pipeline authorizes both, like any other request, and the data here is
 //! ciphertext. A restore changes nothing until its final log entry.
 //!
-//! Only verification decrypts a snapshot, with the keys of a node or of the snapshot itself.
+//! Only verification and a restore's corrections decrypt a snapshot, with the keys of a node or of the
+//! snapshot itself.
 
 mod content;
+mod correct;
 mod forward;
 mod keyring;
 mod offline;
 mod restore;
 mod save;
 mod schedule;
+mod staged;
 
 pub use tenure_backup::{BackupFrame, Decoder, FormatError, Summary, Unpacker};
 

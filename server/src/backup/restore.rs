@@ -1,14 +1,16 @@
 //! Restores a snapshot. The active node validates the file as it arrives, stages it on all nodes,
-//! verifies the staged copy and then activates it in place of the current state. A standby forwards
-//! the stream. Nothing changes before the final log entry, even if the caller disconnects, the file
-//! is truncated or leadership is lost.
+//! verifies and [corrects](super::correct) the staged copy, and then activates it in place of the
+//! current state. A standby forwards the stream. Nothing changes before the final log entry, even if
+//! the caller disconnects, the file is truncated or leadership is lost.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use tenure_core::{
+    cluster_version::RAISE_COMMAND,
     event,
+    restore::{needs_exact, record_origin},
     state::{ExpirationHolds, RestoreMarks, StoredRootKey, StoredRootKeys, Txn, View},
     types::UnixMillis,
 };
@@ -21,7 +23,7 @@ use tenure_raft::{
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
 
-use super::{Unpacker, forward, keyring::SealRecords};
+use super::{Unpacker, correct::correct, forward, keyring::SealRecords, staged::StagedSnapshot};
 use crate::{
     error::Error,
     limits::{RESTORE_IDLE_MS, RESTORE_SWAP_MS_MAX},
@@ -56,6 +58,9 @@ pub async fn restore(
     if !sealed && !context.forwarded && !pipeline.state.node.is_active() {
         if context.options.no_forwarding {
             return Err(Error::forwarding_disabled().into());
+        }
+        if !options.exact && pipeline.state.node.leader_runs_older_release() {
+            return Err(older_active_node().into());
         }
         pipeline
             .instance
@@ -116,19 +121,46 @@ async fn restore_unaudited(
         return Err(Error::internal("the staged snapshot does not match the uploaded one").into());
     }
 
-    let txn = activation_txn(pipeline, &keys.current, &summary, wrapped_key.as_ref())?;
+    let live = StateView(node.view().map_err(Error::from)?);
+    let snapshot = StagedSnapshot::new(&verified, live.0.cluster_version());
+    let cluster_id = <[u8; 16]>::try_from(summary.cluster_id.as_ref()).ok();
+    let mut txn = activation_txn(pipeline, &keys.current, &summary, wrapped_key.as_ref())?;
+    if let Some(cluster_id) = cluster_id {
+        record_origin(&mut txn, cluster_id, &snapshot, &live).map_err(Error::from)?;
+    }
+    drop(live);
+
+    let seals_nodes = keys.snapshot.is_none();
+    let (mode, corrected) = match cluster_id.filter(|id| Some(*id) == node.cluster_id()) {
+        None => (v1::RestoreMode::OtherCluster, None),
+        Some(_) if options.exact => (v1::RestoreMode::Exact, None),
+        Some(id) => {
+            let keys = keys.snapshot.ok_or_else(unreadable_snapshot)?;
+            let state = &pipeline.state;
+            let corrected = correct(state, context, &mut restore, (id, snapshot), keys).await?;
+            (v1::RestoreMode::Corrected, Some(corrected))
+        }
+    };
+    let (report, paused_at) = corrected.unzip();
+    let pause_ms = paused_at.map(|at| at.elapsed().as_millis());
+
     let revision = activate(pipeline, options, context, &mut restore, &verified, txn).await?;
 
     tracing::warn!(
         revision,
         snapshot_revision = summary.revision,
         records = summary.records,
+        mode = mode.as_str_name(),
+        pause_ms,
         forced = options.force,
-        sealed = keys.snapshot.is_none(),
+        sealed = seals_nodes,
         remote = context.remote,
         request_id = context.trace_id,
         "a snapshot was restored; expiration is held until it is resumed"
     );
+    if let Some(report) = &report {
+        log_report(report);
+    }
     if !keys.has_same_recovery_unseal {
         tracing::warn!(
             "the restore replaced the recovery unseal setting; {RECOVERY_UNSEAL_ADVICE}"
@@ -140,7 +172,24 @@ async fn restore_unaudited(
         snapshot_revision: summary.revision,
         snapshot_time: Some(timestamp(UnixMillis::new(summary.time_ms))),
         records: summary.records,
+        mode: mode.into(),
+        report,
     })
+}
+
+/// Logs the report without its names, for callers of the HTTP API, whose response has no body.
+fn log_report(report: &v1::RestoreReport) {
+    tracing::info!(
+        tokens = report.tokens,
+        leases = report.leases,
+        secret_ids = report.secret_ids,
+        passwords = report.passwords,
+        mfa_secrets = report.mfa_secrets,
+        disabled_entities = report.disabled_entities,
+        certificates = report.certificates,
+        returned = report.returned_count,
+        "the restore kept credentials invalid that were revoked or replaced since the snapshot"
+    );
 }
 
 /// Stages the file and decodes it on the way, so that invalid input fails early.
@@ -286,6 +335,19 @@ fn format_error(error: tenure_raft::backup::FormatError) -> Status {
 fn stalled() -> Status {
     let message = "the snapshot upload stalled; nothing was restored";
     Error::new(Code::DeadlineExceeded, "DEADLINE_EXCEEDED", message).into()
+}
+
+fn older_active_node() -> Error {
+    let problem = format!(
+        "the active node runs an older release, whose restore revives revoked credentials: upgrade \
+         every node, then run `{RAISE_COMMAND}`"
+    );
+    needs_exact(&problem).into()
+}
+
+fn unreadable_snapshot() -> Error {
+    needs_exact("the cluster's keys cannot decrypt the snapshot to find its revoked credentials")
+        .into()
 }
 
 fn keyring_mismatch() -> Error {

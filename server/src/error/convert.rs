@@ -12,6 +12,7 @@ use tenure_core::{
     policy::ManagePolicyError,
     quota::{LeaseCountError, QuotaError},
     request_error::RequestError,
+    restore::needs_exact,
     seal::SealError,
     state,
     token::{Denial, ErrorKind, TokenError},
@@ -256,6 +257,10 @@ impl From<RestoreError> for Error {
             RestoreError::ClusterVersionTooLow { .. } => {
                 let message = format!("{error}: upgrade every node, then run `{RAISE_COMMAND}`");
                 return Self::new(Code::FailedPrecondition, VersionTooLow::REASON, message);
+            }
+            RestoreError::CorrectionsUnsupported => {
+                let problem = format!("{error}: upgrade every node, then run `{RAISE_COMMAND}`");
+                return needs_exact(&problem).into();
             }
             RestoreError::Busy => (Code::Aborted, "RESTORE_UNDER_WAY"),
             RestoreError::TooLarge => (Code::InvalidArgument, "TOO_LARGE"),

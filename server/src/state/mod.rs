@@ -59,7 +59,7 @@ pub use self::{
     },
 };
 pub(crate) use self::{
-    store::store_error,
+    store::{store_error, to_stored_record},
     submitter::{Prepared, Submitter, conflict_counter},
     waiting::{ActiveNodeWait, StreamMessage},
 };

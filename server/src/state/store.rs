@@ -124,7 +124,8 @@ impl Store for StateView {
     }
 }
 
-fn to_stored_record(record: Record) -> StoredRecord {
+/// Converts a record of the replicated store for `core`.
+pub(crate) fn to_stored_record(record: Record) -> StoredRecord {
     StoredRecord {
         value: record.value,
         create_revision: record.create_revision,

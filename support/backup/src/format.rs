@@ -264,6 +264,11 @@ impl Decoder {
         Ok(Some(decoded))
     }
 
+    /// Returns the offset in the file at which the next frame starts.
+    pub fn position(&self) -> u64 {
+        self.bytes - self.buffer.len() as u64
+    }
+
     /// Returns the file's summary after all input has been pushed.
     ///
     /// # Errors
@@ -358,6 +363,24 @@ impl Decoder {
         self.summary = Some(summary.clone());
         Ok(BackupFrame::End(summary))
     }
+}
+
+/// Decodes one whole frame of records again, after a [`Decoder`] has accepted its file.
+///
+/// # Errors
+/// The bytes are not such a frame.
+pub fn decode_records_frame(mut frame: Bytes) -> Result<Vec<BackupRecord>, FormatError> {
+    let (head, payload) = frame
+        .split_first_chunk::<FRAME_HEADER_BYTES>()
+        .ok_or(FormatError::Truncated)?;
+    let [_, _, _, _, _, c0, c1, c2, c3] = *head;
+    let length = u32::try_from(payload.len()).unwrap_or(u32::MAX);
+    if checksum(KIND_RECORDS, length, payload) != u32::from_be_bytes([c0, c1, c2, c3]) {
+        return Err(FormatError::Checksum);
+    }
+
+    frame.advance(FRAME_HEADER_BYTES);
+    Ok(BackupRecords::decode(frame)?.records)
 }
 
 /// Returns whether `key` belongs in a backup.

@@ -8,6 +8,6 @@ pub use self::{
     archive::{Unpacker, pack},
     format::{
         BACKUP_FRAME_BYTES_MAX, BackupFrame, Decoder, Encoder, FormatError, RECORDS_TAG, Summary,
-        is_backed_up,
+        decode_records_frame, is_backed_up,
     },
 };

@@ -219,7 +219,12 @@ fn a_write_with_an_unknown_field_changes_nothing() {
             ),
             ("POST", "auth/token/revoke-entity?dry_run=true", json!({ "entity": "e" }), in_body),
             ("POST", "secret/data/a?dry_run", json!({ "data": {} }), in_body),
-            ("POST", "sys/storage/raft/snapshot?dry_run=true", json!({}), in_body),
+            (
+                "POST",
+                "sys/storage/raft/snapshot?dry_run=true",
+                json!({}),
+                "unknown query parameter: dry_run",
+            ),
             ("DELETE", "secret/data/a", json!({ "versions": [2] }), "unknown field: versions"),
             ("DELETE", "secret/data/a?version=2", Value::Null, "unknown query parameter: version"),
             (

@@ -8,7 +8,7 @@ use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use super::non_voters::tenure;
-use crate::operations::backup::{restore, save};
+use crate::operations::backup::{restore_exact, save};
 use crate::seal::auto_unseal::{init_auto_unsealed, static_seal_options};
 use crate::support::http_client::Http;
 use crate::{TestResult, create_token, run, single_node, three_nodes, token_request};
@@ -149,7 +149,7 @@ fn a_cluster_that_has_moved_on_is_fenced() {
         cluster.node_mut(VOTER)?.process()?.resume();
 
         let new = cluster.root_at(REPLICA)?;
-        restore(&new, &snapshot, false).await?;
+        restore_exact(&new, &snapshot, false).await?;
         new.rotate().await?;
         wait_for_problem(&cluster, REPLICA, "fence_unconfirmed", true).await?;
         write(&cluster, VOTER).await?;

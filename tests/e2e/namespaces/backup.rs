@@ -35,15 +35,16 @@ fn a_restore_brings_back_a_deleted_namespace_in_place_of_its_namesake() {
         cluster.wait_active().await?;
 
         let mut http = root_in(&cluster, "").await?;
-        for tenant in [shop, eu] {
-            http.in_namespace(&tenant.path).with_token(&tenant.token);
+        for (tenant, token) in [(&shop, shop.token.as_str()), (&eu, cluster.root().expose())] {
+            http.in_namespace(&tenant.path).with_token(token);
             let owner = http.read("kv/app").await?.text("/data/owner")?;
             ensure!(owner == tenant.id, "{} has the secret of {owner}", tenant.path);
         }
 
         root_in(&cluster, "").await?.read("shop/eu/kv/app").await?;
 
-        for tenant in [namesake, later] {
+        // The deletion revoked the tokens of the namespace that has returned.
+        for tenant in [eu, namesake, later] {
             http.in_namespace(&tenant.path).with_token(&tenant.token);
             http.request("GET", "kv/app", "").await?.must_be(403)?;
         }

@@ -47,7 +47,8 @@ async fn recover(cluster: &ServerCluster, index: usize) -> Result<SealStatus, Er
 }
 
 async fn restore_for_recovery(cluster: &ServerCluster, file: &[u8]) -> Result<(), Error> {
-    let (file, options) = (file.to_vec(), RestoreOptions { force: true, recover: true });
+    let (file, options) =
+        (file.to_vec(), RestoreOptions { force: true, recover: true, exact: true });
     let client = cluster.client().unwrap();
     client.restore_snapshot_with(options, move || Ok(Cursor::new(file.clone()))).await.map(drop)
 }

@@ -2,6 +2,7 @@
 //! case-insensitive.
 
 mod login;
+mod restore;
 mod role;
 pub(crate) mod secret_id;
 mod setting;
@@ -43,6 +44,7 @@ pub static BACKEND: Backend = Backend::new(
 )
 .with_names(NAMES)
 .with_configuration(CONFIGURATION)
+.with_restore(restore::correct)
 .with_issuing_writes(&[
     "role/{role_name}/secret-id",
     "role/{role_name}/custom-secret-id",

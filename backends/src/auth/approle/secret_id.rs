@@ -96,7 +96,7 @@ pub(super) struct SecretId {
     #[prost(uint64, tag = "2")]
     ttl_s: u64,
     #[prost(uint64, tag = "3")]
-    created_ms: u64,
+    pub created_ms: u64,
     #[prost(uint64, tag = "4")]
     pub updated_ms: u64,
     #[prost(btree_map = "string, string", tag = "5")]

@@ -1,6 +1,7 @@
 //! The userpass auth method: users log in with a password. User names are case-insensitive.
 
 mod password;
+mod restore;
 
 #[cfg(test)]
 mod tests;
@@ -52,6 +53,7 @@ pub static BACKEND: Backend = Backend::new(
 )
 .with_names(NAMES)
 .with_configuration(CONFIGURATION)
+.with_restore(restore::correct)
 .with_logins(LOGINS);
 
 const CONFIGURATION: Configuration = Configuration {

@@ -31,7 +31,7 @@ const COMPARE: Computation = Computation {
 
 /// A password hash and its parameters. Does not implement `Debug` because the hash allows offline
 /// guessing.
-#[derive(Clone, prost::Message)]
+#[derive(Clone, PartialEq, prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct PasswordHash {
     #[prost(uint32, tag = "1")]

@@ -107,6 +107,11 @@ pub(super) enum Verdict {
 }
 
 impl Enrollment {
+    /// Returns whether both accept the same codes.
+    pub fn has_same_secret(&self, other: &Self) -> bool {
+        self.key.secret.expose() == other.key.secret.expose()
+    }
+
     /// Checks a code. A wrong one is counted.
     pub fn check(
         &mut self,

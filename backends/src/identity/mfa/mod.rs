@@ -7,6 +7,7 @@ mod enrollment;
 mod inheritance;
 mod method;
 mod pending;
+mod restore;
 mod superseded;
 
 #[cfg(test)]
@@ -27,6 +28,7 @@ pub(crate) use self::{
 pub(super) use self::{
     enrollment::{delete_entity, enrolled_methods, merge_entities, method_ids},
     inheritance::delete_orphaned_enrollments,
+    restore::correct_restore,
 };
 use crate::{
     backend::{Availability, Backend, Endpoint, EndpointAuth, Migration, MountKind, Reply, Verb},

@@ -92,6 +92,7 @@ pub static BACKEND: Backend = Backend::new(
     "keys/generate/exported",
 ])
 .with_periodic(revocation::periodic)
+.with_restore(revocation::restore::correct)
 .with_credentials(revocation::LEASE_HOOKS)
 .since(ClusterVersion::V4);
 

@@ -617,3 +617,23 @@ fn only_a_caller_with_sudo_learns_of_a_moved_mounts_credentials() {
 
     assert!(!cluster.warns_of_move(&app, "sql"));
 }
+
+#[test]
+fn a_restore_queues_pending_revocations_at_once_and_repeats_finished_ones_later() {
+    let (mut cluster, root, mount) = TestCluster::with_database(1);
+    let [finished, pending] = [(); 2].map(|()| cluster.issue_and_confirm(&root, &mount));
+    let snapshot = cluster.store.clone();
+
+    cluster.revoke_lease(&root, &finished).unwrap();
+    cluster.record_all_results(&RevocationResult::Revoked(cluster.now));
+    cluster.revoke_lease(&root, &pending).unwrap();
+    assert_eq!(cluster.restore(&snapshot, &root).report.leases, 2);
+
+    let due = Vec::from_iter(cluster.due_credentials().into_iter().map(|row| row.lease));
+    assert_eq!(due, [cluster.view().name_chain(pending.segments())]);
+
+    cluster.record_all_results(&RevocationResult::Revoked(cluster.now));
+    cluster.expire_all();
+    cluster.record_all_results(&RevocationResult::Revoked(cluster.now));
+    assert_eq!(cluster.credential_rows(), (0, 0, 0));
+}

@@ -467,3 +467,27 @@ fn listing_children_does_not_scan_whole_subtrees() {
         }
     }
 }
+
+#[test]
+fn a_restore_keeps_revoked_and_shortened_leases() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    let [revoked, by_prefix, shortened, kept] =
+        ["a", "b", "c", "d"].map(|path| cluster.grant_default(&root, path));
+    let snapshot = cluster.store.clone();
+
+    cluster.revoke_lease(&root, &revoked).unwrap();
+    cluster.revoke_leases(&root, "b").unwrap();
+    let minute = "1m".parse().unwrap();
+    cluster.renew_lease(&root, &shortened, minute).unwrap();
+    assert_eq!(cluster.restore(&snapshot, &root).report.leases, 1);
+
+    let validity = |cluster: &TestCluster| {
+        [&revoked, &by_prefix, &shortened, &kept].map(|id| cluster.lookup_lease(&root, id).is_ok())
+    };
+    assert_eq!(validity(&cluster), [false, false, true, true]);
+    cluster.wait("1m");
+    assert_eq!(validity(&cluster), [false, false, false, true]);
+
+    cluster.run_all_cleanup();
+    assert_eq!(cluster.lease_rows(), (1, 1));
+}

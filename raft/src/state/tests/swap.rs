@@ -48,6 +48,7 @@ pub(super) fn restore_entries(file: &[u8], index: u64, revision: u64) -> Vec<Ent
             restore_id: Bytes::copy_from_slice(&RESTORE),
             pieces: count,
             sha256: sha256(file),
+            ..internal::SwapIn::default()
         }),
         ..command(7, revision + count + 50, vec![extra_writes])
     };
@@ -93,6 +94,104 @@ async fn backup_then_modify(
     .await
     .unwrap();
     (rows, file)
+}
+
+/// Like [`restore_entries`], with one chunk of corrections, whose digest the entry has as `sha256`.
+fn corrected_entries(file: &[u8], corrections: &[u8], sha256: &[u8]) -> Vec<Entry> {
+    let mut entries = restore_entries(file, 33, 32);
+    entries.pop();
+    let count = entries.len() as u64;
+
+    let chunk = put(&staging::correction_key(&RESTORE, 0), corrections, None);
+    let activation = internal::Command {
+        swap_in: Some(internal::SwapIn {
+            restore_id: Bytes::copy_from_slice(&RESTORE),
+            pieces: count,
+            sha256: self::sha256(file),
+            corrections: 1,
+            corrections_sha256: Bytes::copy_from_slice(sha256),
+        }),
+        ..command(7, 1_000, vec![vec![]])
+    };
+    entries.extend([
+        command_entry(33 + count, &command(7, 32 + count, vec![vec![chunk]])),
+        command_entry(34 + count, &activation),
+    ]);
+    entries
+}
+
+#[tokio::test]
+async fn corrections_apply_with_their_revisions_or_not_at_all() {
+    for is_intact in [true, false] {
+        let dir = TempDir::new().unwrap();
+        let (state, mut machine, _) = open(dir.path());
+        let (mut expected, file) = backup_then_modify(&mut machine, &state).await;
+        let live = rows(&state);
+
+        let deleted = internal::Correction {
+            key: expected.remove(0).0,
+            ..internal::Correction::default()
+        };
+        let replaced = internal::Correction {
+            key: expected[0].0.clone(),
+            value: Some(Bytes::new()),
+            create_revision: 2,
+            mod_revision: 31,
+        };
+        expected[0].1 = Record {
+            value: Bytes::new(),
+            create_revision: 2,
+            mod_revision: 31,
+        };
+
+        let corrections = vec![deleted, replaced];
+        let chunk = prost::Message::encode_to_vec(&internal::Corrections { corrections });
+        let hashed = if is_intact { &chunk[..] } else { b"other" };
+        let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, hashed);
+        let entries = corrected_entries(&file, &chunk, digest.as_ref());
+
+        assert_eq!(apply(&mut machine, entries).await.is_ok(), is_intact);
+        assert_eq!(rows(&state), if is_intact { expected } else { live });
+    }
+}
+
+#[tokio::test]
+async fn staged_records_are_read_by_key_across_frames_and_chunks() {
+    const CHUNK_BYTES: usize = 50_000;
+
+    let dir = TempDir::new().unwrap();
+    let (state, mut machine, _) = open(dir.path());
+    let writes = (0..40).map(|n| put(&[2, 2 * n], &[n; 9_000], None));
+    let entry = command_entry(1, &command(7, 1, vec![writes.collect()]));
+    apply(&mut machine, vec![entry]).await.unwrap();
+
+    let file = save_backup(&state).await;
+    let chunks = (0..).zip(file.chunks(CHUNK_BYTES));
+    let chunks: Vec<_> = chunks
+        .map(|(n, chunk)| put(&staging::key(&RESTORE, n), chunk, None))
+        .collect();
+    let count = chunks.len() as u64;
+    let entry = command_entry(2, &command(7, 2, vec![chunks]));
+    apply(&mut machine, vec![entry]).await.unwrap();
+
+    let view = state.view().unwrap();
+    let mut index = backup::FrameIndex::default();
+    staging::read::<staging::StagedError>(&view, &RESTORE, count, |frame, offsets| {
+        index.add(&frame, offsets);
+        Ok(())
+    })
+    .unwrap();
+    let staged = backup::StagedRecords::new(view.clone(), RESTORE, CHUNK_BYTES as u64, index);
+
+    for start in (0..=81).rev() {
+        for (end, limit) in [(start + 1, 1), (start + 30, 11), (255, 99)] {
+            let expected = view.scan(&[2, start], &[2, end], limit).unwrap();
+            assert_eq!(
+                staged.scan(&[2, start], &[2, end], limit).unwrap(),
+                expected
+            );
+        }
+    }
 }
 
 /// If the receiver stalls, the backup drops its guard and its view even though the stream is still

@@ -8,12 +8,14 @@ use futures_util::StreamExt;
 use http_body::Frame;
 use http_body_util::{BodyExt, BodyStream, StreamBody};
 use serde_json::json;
+use tenure_backends::fields::{Field, FieldKind};
 use tenure_proto::v1;
 use tonic::{Status, body::Body};
 
 use super::{
     HttpCall, HttpCaller, ReplyFuture,
     body::Input,
+    query::QueryParams,
     reply::Reply,
     route::{Route, read, write},
     time,
@@ -29,31 +31,46 @@ const SNAPSHOT: &str = "/v1/sys/storage/raft/snapshot";
 const FORCE: &str = "/v1/sys/storage/raft/snapshot-force";
 const RECOVER: &str = "/v1/sys/storage/raft/snapshot-recover";
 
+const EXACT: Field = Field::new(
+    "exact",
+    FieldKind::Bool,
+    "A query parameter. Restores the snapshot unchanged, so that credentials that were revoked \
+     since it was saved become valid again.",
+);
+
 /// The handler of a route that streams its request or response body.
-pub type StreamedHandler = fn(Arc<Services>, HttpCaller, Body) -> ReplyFuture;
+pub type StreamedHandler = fn(Arc<Services>, HttpCaller, QueryParams, Body) -> ReplyFuture;
 
 /// The routes that stream their bodies.
 pub const STREAMED: [(Route, StreamedHandler); 4] = [
     (
         read(SNAPSHOT).with_help("Downloads a snapshot file."),
-        |services, caller, _| Box::pin(save(services, caller)),
+        |services, caller, _, _| Box::pin(save(services, caller)),
     ),
     (
-        write(SNAPSHOT).with_help("Restores the snapshot file in the request body."),
-        |services, caller, body| Box::pin(restore(services, caller, body, false, false)),
+        write(SNAPSHOT)
+            .with_fields(&[EXACT])
+            .with_help("Restores the snapshot file in the request body."),
+        |services, caller, query, body| {
+            Box::pin(restore(services, caller, query, body, false, false))
+        },
     ),
     (
-        write(FORCE).with_help(
+        write(FORCE).with_fields(&[EXACT]).with_help(
             "Restores the snapshot file in the request body, even if it has other keys.",
         ),
-        |services, caller, body| Box::pin(restore(services, caller, body, true, false)),
+        |services, caller, query, body| {
+            Box::pin(restore(services, caller, query, body, true, false))
+        },
     ),
     (
-        write(RECOVER).with_help(
+        write(RECOVER).with_fields(&[EXACT]).with_help(
             "Restores the snapshot file in the request body, even if only its recovery keys can \
              unseal it.",
         ),
-        |services, caller, body| Box::pin(restore(services, caller, body, true, true)),
+        |services, caller, query, body| {
+            Box::pin(restore(services, caller, query, body, true, true))
+        },
     ),
 ];
 
@@ -76,11 +93,16 @@ async fn save(services: Arc<Services>, caller: HttpCaller) -> Result<Reply, Stat
 async fn restore(
     services: Arc<Services>,
     caller: HttpCaller,
+    query: QueryParams,
     body: Body,
     force: bool,
     recover: bool,
 ) -> Result<Reply, Status> {
-    let options = v1::RestoreOptions { force, recover };
+    let options = v1::RestoreOptions {
+        force,
+        recover,
+        exact: query.boolean(&EXACT)?,
+    };
     let request = caller.request(());
     services.pipeline.admit(&request, &options)?;
     let context = Context::from_request(&request, caller.options(ListWindow::default()))?;

@@ -227,9 +227,10 @@ async fn dispatch(
         && let Handler::Streamed(handler) = entry.handler
     {
         if operation == Operation::Write {
-            query.disabled().reject_unknown(&[], &[])?;
+            // The body is a file, so the query has the fields.
+            query.reject_unknown(entry.route.fields, &[])?;
         }
-        return handler(services, caller, body).await;
+        return handler(services, caller, query, body).await;
     }
 
     // Always read the whole body, because many clients send all of it before they read the

@@ -77,6 +77,19 @@ impl QueryParams {
         self.first(name).and_then(json::boolean) == Some(true)
     }
 
+    /// Returns a boolean parameter, which is false if it is absent and true if it has no `=`.
+    ///
+    /// # Errors
+    /// Fails if the value is not a boolean.
+    pub fn boolean(&self, field: &Field) -> Result<bool, Error> {
+        let Some(text) = self.get(field) else {
+            return Ok(self.flags.iter().any(|flag| flag == field.name));
+        };
+        json::boolean(text).ok_or_else(|| {
+            Error::invalid_argument(format!("{}: must be true or false", field.name))
+        })
+    }
+
     /// Returns the list range that `after` and `limit` request. As in Vault and OpenBao, a limit of
     /// `max`, or of 0 or less, means no limit.
     ///

@@ -1,11 +1,13 @@
-//! A restore reproduces the saved state byte for byte on every node, and keeps the cluster's own
-//! membership and time.
+//! An exact restore reproduces the saved state byte for byte on every node, and keeps the cluster's
+//! own membership and time.
 
-use tenure_client::proto::GrantLeaseRequest;
+use tenure_client::proto::{GrantLeaseRequest, RestoreMode};
 use tenure_client::{Code, Error, Secret};
 use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
 
-use super::{get_cubbyhole, put_cubbyhole, read_state, restore, save, snapshot_records};
+use super::{
+    get_cubbyhole, put_cubbyhole, read_state, restore, restore_exact, save, snapshot_records,
+};
 use crate::seal::keys;
 use crate::{TestResult, create_token, run, seconds, start, streams, three_nodes, token_request};
 
@@ -80,7 +82,7 @@ fn a_restore_is_exact_on_every_node() {
         let restoring_node = (active + 1) % 3;
         let killed = (active + 2) % 3;
         cluster.node_mut(killed)?.kill();
-        let restored = restore(&cluster.root_at(restoring_node)?, &file, false).await?;
+        let restored = restore_exact(&cluster.root_at(restoring_node)?, &file, false).await?;
         ensure!(restored.revision > restored.snapshot_revision, "{restored:?}");
         scenario.log(format!("{restored:?}"));
         cluster.wait_active_except(&[killed]).await?;
@@ -171,6 +173,7 @@ fn foreign_snapshot_requires_force_and_seals() {
         ensure!(read_state(&cluster.client()?).await? == before, "the state changed");
 
         let restored = restore(&cluster.client()?, &file, true).await?;
+        ensure!(restored.mode() == RestoreMode::OtherCluster, "{restored:?}");
         for node in &cluster.nodes {
             wait_until("the node is sealed", WAIT_TIMEOUT, async || {
                 let status = node.status().await?;

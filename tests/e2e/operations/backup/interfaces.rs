@@ -13,7 +13,11 @@ use super::{get_cubbyhole, put_cubbyhole, read_state, restore, save, snapshot_re
 use crate::http_client::Http;
 use crate::{TestResult, create_token, run, stable_cluster, three_nodes, token_request};
 
-fn run_cli(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> TestResult<Output> {
+pub(super) fn run_cli(
+    cluster: &ServerCluster,
+    index: usize,
+    arguments: &[&str],
+) -> TestResult<Output> {
     let ca = cluster.node(index)?.dir.join("ca.pem");
     fs::write(&ca, cluster.ca.pem())?;
     let mut command = tenure_tests::command(tenure_binary()?);

@@ -1,8 +1,9 @@
-//! Snapshot save and restore on real nodes (guarantee G23 in GUARANTEES.md). A restore is exact on
-//! every node. Damaged snapshots and those under other keys are rejected, and an interrupted
-//! restore has no effect.
+//! Snapshot save and restore on real nodes (guarantee G23 in GUARANTEES.md). A restore is atomic on
+//! every node, and revives no credential unless it is exact. Damaged snapshots and those under other
+//! keys are rejected, and an interrupted restore has no effect.
 
 mod broken;
+mod corrected;
 mod exact;
 mod held;
 mod interfaces;
@@ -14,7 +15,7 @@ pub mod verify;
 use std::collections::BTreeMap;
 use std::io::Cursor;
 
-use tenure_client::proto::{MountRequest, RestoreSnapshotResponse, WriteRequest};
+use tenure_client::proto::{MountRequest, RestoreOptions, RestoreSnapshotResponse, WriteRequest};
 use tenure_client::{Client, Error};
 use tenure_server::backup::{BackupFrame, Decoder, Unpacker};
 
@@ -27,6 +28,8 @@ type Record = (Vec<u8>, u64, u64);
 const EXPIRATION_HOLD_KEY: [u8; 2] = [2, 4];
 /// Key of the record that marks when the state was restored.
 const RESTORE_MARKER_KEY: [u8; 2] = [2, 64];
+/// Key prefix of the records of earlier histories. A restore adds one.
+const RESTORE_ORIGIN_PREFIX: [u8; 2] = [2, 110];
 /// Key of the version history, which a node writes in the background once it is active.
 const VERSION_HISTORY_KEY: [u8; 2] = [2, 70];
 
@@ -51,6 +54,17 @@ pub async fn restore(
     client.restore_snapshot(force, open).await
 }
 
+/// Restores a snapshot unchanged.
+pub async fn restore_exact(
+    client: &Client,
+    file: &[u8],
+    force: bool,
+) -> Result<RestoreSnapshotResponse, Error> {
+    let file = file.to_vec();
+    let options = RestoreOptions { force, exact: true, ..RestoreOptions::default() };
+    client.restore_snapshot_with(options, move || Ok(Cursor::new(file.clone()))).await
+}
+
 /// Decodes a raw or archived snapshot, omitting the records that a restore or an activation writes.
 pub fn snapshot_records(file: &[u8]) -> TestResult<BTreeMap<Vec<u8>, Record>> {
     let (mut unpacker, mut decoder) = (Unpacker::default(), Decoder::default());
@@ -73,6 +87,7 @@ pub fn snapshot_records(file: &[u8]) -> TestResult<BTreeMap<Vec<u8>, Record>> {
     found.remove(EXPIRATION_HOLD_KEY.as_slice());
     found.remove(RESTORE_MARKER_KEY.as_slice());
     found.remove(VERSION_HISTORY_KEY.as_slice());
+    found.retain(|key, _| !key.starts_with(&RESTORE_ORIGIN_PREFIX));
     Ok(found)
 }
 

@@ -7,6 +7,7 @@ mod entities;
 mod namespaces;
 mod other_case;
 mod pending;
+mod restore;
 
 use tenure_core::{request_error::RequestError, state::Mounts, token::CreatedToken};
 

@@ -81,7 +81,7 @@ struct CrlSignature {
 /// The signatures of an authority's CRLs, stored under its ID. The record outlives the issuers, so
 /// that CRL numbers keep increasing if one is imported again.
 #[derive(Clone, PartialEq, prost::Message)]
-struct CrlSignatures {
+pub(super) struct CrlSignatures {
     #[prost(message, required, tag = "1")]
     complete: CrlSignature,
     #[prost(message, required, tag = "2")]

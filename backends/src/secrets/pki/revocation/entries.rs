@@ -38,7 +38,7 @@ pub(super) struct Entry {
 
 /// An entry that is not in a chunk yet. Its revision is that of its row.
 #[derive(Clone, PartialEq, prost::Message)]
-struct NewEntry {
+pub(super) struct NewEntry {
     #[prost(string, tag = "1")]
     authority: String,
     #[prost(message, required, tag = "2")]
@@ -51,7 +51,7 @@ impl Record for NewEntry {
 
 /// Entries of one authority, stored in that authority's group.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Chunk {
+pub(super) struct Chunk {
     #[prost(string, tag = "1")]
     authority: String,
     #[prost(message, repeated, tag = "2")]

@@ -11,6 +11,7 @@ mod entries;
 pub(super) mod external_crl;
 mod import;
 pub(crate) mod ocsp;
+pub(super) mod restore;
 pub(super) mod revoke;
 #[cfg(test)]
 mod tests;

@@ -4,6 +4,7 @@
 mod crl;
 mod import;
 mod ocsp;
+mod restore;
 mod revoke;
 mod tidy;
 

@@ -8,6 +8,7 @@ mod input;
 #[cfg(feature = "server")]
 mod offline;
 mod open;
+mod restore;
 mod save;
 mod shares;
 mod verify;
@@ -17,16 +18,14 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use tenure_backup::{Decoder, FormatError, Summary};
-use tenure_client::proto::RestoreOptions;
 
-use super::super::common::{CommonArgs, Context};
+use super::super::common::Context;
 use crate::{
     connection::ConnectionArgs,
     console::Console,
     failure::{Failure, code},
     files::is_dash,
     output::{OutputArgs, Report, key_values, time},
-    progress::{Progress, Unit},
 };
 
 /// Subcommands of `tenure operator raft snapshot`.
@@ -34,9 +33,9 @@ use crate::{
 pub(crate) enum SnapshotCommand {
     /// Save a snapshot of the running cluster to a file
     Save(SaveArgs),
-    /// Replace the cluster's state with a snapshot. Expiration is then held until you run `tenure
-    /// operator expiration resume`
-    Restore(RestoreArgs),
+    /// Replace the cluster's data and configuration with a snapshot's. Revoked credentials stay
+    /// invalid. Expiration is then held until you run `tenure operator expiration resume`
+    Restore(restore::RestoreArgs),
     /// Check a snapshot file's checksums and print its metadata. Does not contact a server
     Inspect(InspectArgs),
     /// Decrypt every record of a snapshot file, or check one key share against it. Does not contact
@@ -67,27 +66,6 @@ pub(crate) struct SaveArgs {
     connection: ConnectionArgs,
 }
 
-/// Flags of `tenure operator raft snapshot restore`.
-#[derive(Args, Clone, Debug)]
-pub(crate) struct RestoreArgs {
-    /// Snapshot file to restore, or - for standard input
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
-
-    /// Allow a snapshot that has different unseal keys. All servers then seal, and need the
-    /// snapshot's unseal keys
-    #[arg(long)]
-    force: bool,
-
-    /// Allow a snapshot whose seal key is lost, if recovery unseal was enabled in it. All servers
-    /// then stay sealed until `tenure operator unseal -recover` completes. Requires -force
-    #[arg(long, requires = "force")]
-    recover: bool,
-
-    #[command(flatten)]
-    common: CommonArgs,
-}
-
 /// Flags of `tenure operator raft snapshot inspect`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct InspectArgs {
@@ -105,7 +83,7 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     match command {
         SnapshotCommand::Save(args) => save::save(args, context.env).await,
-        SnapshotCommand::Restore(args) => restore(args, context).await,
+        SnapshotCommand::Restore(args) => restore::run(args, context).await,
         SnapshotCommand::Inspect(args) => inspect(&args, context).await,
         SnapshotCommand::Verify(args) => verify::run(&args, context).await,
         SnapshotCommand::Open(args) => open::run(&args, context.console).await,
@@ -139,91 +117,6 @@ fn decode_chunk(decoder: &mut Decoder, chunk: &[u8]) -> Result<(), FormatError> 
 
 fn invalid_snapshot(name: &str, error: &FormatError) -> Failure {
     Failure::local(format!("Error: {name}: {error}"))
-}
-
-#[derive(Serialize)]
-struct RestoreBody {
-    revision: u64,
-    snapshot_cluster_id: String,
-    snapshot_revision: u64,
-    snapshot_time: Option<String>,
-    records: u64,
-}
-
-async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Failure> {
-    let client = context.client(&args.common)?;
-
-    // Reject an invalid output format and a damaged snapshot before anything is uploaded.
-    args.common.output.format(context.env)?;
-    let (summary, snapshot) = input::prepare_upload(&args.file).await?;
-
-    let cluster_id = hex::encode(&summary.cluster_id);
-    context.console.error(&format!(
-        "The snapshot was saved by cluster {cluster_id} at {}.",
-        format_time_ms(summary.time_ms)
-    ));
-
-    let unit = snapshot
-        .remaining()
-        .map_or(Unit::Bytes, Unit::BytesWithTotal);
-    let progress = Progress::start("Restoring snapshot", unit);
-    let counter = progress.counter().clone();
-    let options = RestoreOptions {
-        force: args.force,
-        recover: args.recover,
-    };
-    let restored = client
-        .restore_snapshot_with(options, move || Ok(counter.track(snapshot.clone())))
-        .await
-        .map_err(|error| Failure::call("restoring the snapshot", &error))?;
-    drop(progress);
-
-    let body = RestoreBody {
-        revision: restored.revision,
-        snapshot_cluster_id: cluster_id,
-        snapshot_revision: restored.snapshot_revision,
-        snapshot_time: restored.snapshot_time.as_ref().map(time),
-        records: restored.records,
-    };
-    let rows = [
-        ("revision", body.revision.to_string()),
-        ("snapshot_cluster_id", body.snapshot_cluster_id.clone()),
-        ("snapshot_revision", body.snapshot_revision.to_string()),
-        (
-            "snapshot_time",
-            body.snapshot_time.clone().unwrap_or_default(),
-        ),
-        ("records", body.records.to_string()),
-    ];
-    let rows = rows.map(|(key, value)| (key.to_owned(), value));
-
-    let report = Report::flat(key_values(&rows), body)?;
-    let output = &args.common.output;
-    let shown = output.show(&report, context.env, context.console);
-
-    // The restore has happened even if its report cannot be printed.
-    context.console.error(
-        "The snapshot is restored. Expiration is held: expired leases and tokens are not \
-         cleaned up until you run `tenure operator expiration resume`. Do not run it while \
-         another cluster still uses the snapshot's databases and cloud accounts, because it \
-         deletes users and rotates passwords there. Revoking leases, disabling mounts or \
-         deleting namespaces deletes such users even while expiration is held.",
-    );
-    if args.recover {
-        context.console.error(
-            "If the nodes stay sealed, submit a quorum of the snapshot's recovery keys to one of \
-             them with `tenure operator unseal -recover`. Then use a token from the snapshot: \
-             other tokens no longer exist.",
-        );
-    } else if args.force {
-        context.console.error(
-            "If the snapshot uses other keys, the nodes may have sealed themselves. Check each \
-             with `tenure status`, and unseal it with the snapshot's key shares. Then use a \
-             token from the snapshot: other tokens no longer exist.",
-        );
-    }
-
-    shown
 }
 
 #[derive(Serialize)]
