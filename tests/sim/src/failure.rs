@@ -123,6 +123,7 @@ impl Target {
                 world().plan.is_history() || world().counted("fault", "region lost") > 0
             }
             ("Fence", "NOT_RECOVERED")
+            | ("RestoreSnapshot", "RESTORE_NEEDS_EXACT")
             | ("Unseal", "JOIN_REFUSED")
             | ("PromotePeer" | "DemotePeer", "NO_SUCH_MEMBER") => world().plan.is_history(),
             ("PutSecret", "CAS_MISMATCH")

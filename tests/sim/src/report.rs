@@ -8,6 +8,7 @@ use crate::faults::Fault;
 const OTHER_FAULTS: &[&str] = &[
     "Restore",
     "connection stalls",
+    "leader killed during a restore",
     "long outage",
     "quorum recovery",
     "region lost",
@@ -51,6 +52,8 @@ const PATHS: &[&str] = &[
     "request repeated with its request ID",
     "request waits until an expiry is final",
     "restore applied",
+    "restore caught up with concurrent writes",
+    "restore staged corrections",
     "role change proposed",
     "several entries applied in one write",
     "snapshot built",

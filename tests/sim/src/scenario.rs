@@ -11,12 +11,12 @@ use crate::{
     audit,
     client::{Client, DEADLINE},
     failover,
-    faults::{Fault, Injector},
+    faults::{Fault, Injector, wait_for_path},
     health, history, operator,
     plan::Script,
     recovery::Outage,
     region::LostRegion,
-    workloads::{self, Load, restore},
+    workloads::{self, Load, restore, revival::Credentials},
     world::{model, random, world},
 };
 
@@ -36,10 +36,12 @@ pub async fn run() {
 
     step("start the cluster", operator::start_cluster(client)).await;
     let load = step("set up the workloads", Load::start(client)).await;
+    let mut saved = None;
+    if plan.restores {
+        let credentials = step("create credentials to save", Credentials::create(client)).await;
+        saved = Some((restore::save_during(client, plan.length), credentials));
+    }
     let successes_before = world.counted("result", "success");
-    let saved = plan
-        .restores
-        .then(|| restore::save_during(client, plan.length));
 
     let (injector, heal) = (Injector::new(client), CancellationToken::new());
     if let Some(liveness) = plan.liveness {
@@ -88,15 +90,11 @@ pub async fn run() {
         step("serve after a long outage", long_outage(client, outage)).await;
         check_states(client).await;
     }
-    if let Some(saved) = saved {
+    if let Some((saved, credentials)) = saved {
         let Ok(saved) = step("save a snapshot", saved).await else {
             world.fail("the task that saves a snapshot failed");
         };
-        step("restore a snapshot", restore_under_faults(client, &saved)).await;
-        step("read the restored state", saved.read_back(client)).await;
-        check_model();
-        step("reach the same state", world.replicas.compare_all()).await;
-        step("pass a state check", world.state_checks.verify(client)).await;
+        check_restore(client, &saved, &credentials).await;
     }
     if plan.recovers {
         recover_quorum(client).await;
@@ -229,20 +227,61 @@ async fn write_through(client: &Client, nodes: impl Iterator<Item = usize>) {
     }
 }
 
-async fn restore_under_faults(client: &'static Client, saved: &restore::Saved) {
+async fn check_restore(client: &'static Client, saved: &restore::Saved, credentials: &Credentials) {
+    let world = world();
+    step(
+        "revoke saved credentials",
+        credentials.revoke_before(client),
+    )
+    .await;
+
+    let restore = restore_under_faults(client, saved, credentials);
+    step("restore a snapshot", restore).await;
+
+    step("read the restored state", saved.read_back(client)).await;
+    step("look up saved credentials", credentials.look_up(client)).await;
+    check_model();
+    step("reach the same state", world.replicas.compare_all()).await;
+    step("pass a state check", world.state_checks.verify(client)).await;
+}
+
+async fn restore_under_faults(
+    client: &'static Client,
+    saved: &restore::Saved,
+    credentials: &Credentials,
+) {
     saved.write_later_secret(client).await;
     let (injector, heal) = (Injector::new(client), CancellationToken::new());
-    let faults = Fault::DISABLING.iter().chain([&Fault::PowerLossEverywhere]);
-    let fault = *random().pick(&faults.collect::<Vec<_>>());
+    let is_restored = CancellationToken::new();
+    let corrections =
+        || is_restored.run_until_cancelled(wait_for_path("restore staged corrections"));
+
     let inject = async {
-        sleep(random().millis(0..=400)).await;
-        injector.start(fault, random().millis(100..=2_000), &heal);
+        let duration = random().millis(100..=2_000);
+        if random().chance(50) {
+            let faults = Fault::DISABLING.iter().chain([&Fault::PowerLossEverywhere]);
+            let fault = *random().pick(&faults.collect::<Vec<_>>());
+            sleep(random().millis(0..=400)).await;
+            injector.start(fault, duration, &heal);
+        } else if corrections().await.is_some() {
+            let delay_ms = random().pick(&[0, 50, 300]);
+            sleep(random().millis(0..=delay_ms)).await;
+            let fault = random().pick(&[Fault::Crash, Fault::PowerLoss]);
+            injector.start_at(world().last_active.get(), fault, duration, &heal);
+            world().count("fault", "leader killed during a restore");
+        }
+    };
+    let revoke = async {
+        corrections().await;
+        credentials.revoke_during(client).await;
     };
     let restore = async {
         sleep(Duration::from_millis(100)).await;
         saved.restore(client).await;
+        is_restored.cancel();
     };
-    tokio::join!(inject, restore);
+
+    tokio::join!(inject, revoke, restore);
     injector.repaired().await;
     // An attempt that failed may still be applied, which holds expiration again.
     let resume = v1::ResumeExpirationRequest {};

@@ -310,7 +310,7 @@ pub async fn lose_join_response(node: usize) {
 }
 
 /// Waits until a node reaches a path again.
-async fn wait_for_path(name: &str) {
+pub async fn wait_for_path(name: &str) {
     let before = world().counted("path", name);
     while world().counted("path", name) == before {
         sleep(world().plan.tick).await;

@@ -152,7 +152,8 @@ impl History {
         let saved = random().pick_any(&self.snapshots.borrow())?;
 
         self.cluster(cluster).may_be_restored = true;
-        if saved.try_restore(self.client, node).await && cluster > 0 {
+        let exact = random().chance(70);
+        if saved.try_restore(self.client, node, exact).await && cluster > 0 {
             world().count("history", "recovered cluster restored");
         }
         Some(())

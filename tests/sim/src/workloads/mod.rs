@@ -15,6 +15,7 @@ mod own_access;
 mod quota;
 pub mod restore;
 mod retries;
+pub mod revival;
 mod sessions;
 mod tenants;
 mod traffic;

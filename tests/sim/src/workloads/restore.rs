@@ -63,15 +63,19 @@ impl Saved {
 
     /// Repeats the restore until it succeeds.
     pub async fn restore(&self, client: &Client) {
-        while !self.try_restore(client, world().any_node()).await {
+        while !self.try_restore(client, world().any_node(), false).await {
             sleep(Duration::from_millis(200)).await;
         }
     }
 
     /// Makes one attempt to restore the snapshot. Returns whether it was acknowledged.
-    pub async fn try_restore(&self, client: &Client, node: usize) -> bool {
+    pub async fn try_restore(&self, client: &Client, node: usize, exact: bool) -> bool {
         let chunks = self.file.chunks(64 << 10);
-        let parts = [Part::Options(v1::RestoreOptions::default())].into_iter();
+        let options = v1::RestoreOptions {
+            exact,
+            ..Default::default()
+        };
+        let parts = [Part::Options(options)].into_iter();
         let parts = parts.chain(chunks.map(|chunk| Part::Data(chunk.to_vec().into())));
         let requests = encode(parts.map(|part| v1::RestoreSnapshotRequest { part: Some(part) }));
 
