@@ -167,6 +167,29 @@ impl Scope<'_> {
         Ok(records)
     }
 
+    /// Returns up to `limit` records from `cursor`, which is empty at first. Without a group, it
+    /// returns those of all groups. Only an empty page marks the end. The request does not conflict
+    /// with changes to these records.
+    pub(crate) fn peek_page<R: Record>(
+        &self,
+        group: Option<&str>,
+        cursor: &[u8],
+        limit: usize,
+    ) -> Result<Vec<PeekedRecord<R>>, RequestError> {
+        let (start, end) = range_of::<BackendRows>(&self.key_prefix::<R>(group));
+        let range = (start.max(cursor.to_vec().into()), end);
+        let rows = self.context.view.peek::<BackendRows>(range, limit)?;
+        let records = rows.into_iter().map(|row| {
+            Ok(PeekedRecord {
+                record: decode(&row.value)?,
+                name: row.value.name,
+                revision: row.mod_revision,
+                cursor: successor(&key_of::<BackendRows>(&row.key)).into(),
+            })
+        });
+        records.collect()
+    }
+
     /// Returns the revision that created the named record.
     pub(crate) fn create_revision<R: Record>(&self, name: &str) -> Result<Option<u64>, ReadError> {
         let key = self.key::<R>(name.into());
@@ -243,29 +266,6 @@ impl Request<'_> {
             name: group.unwrap_or(hash),
             member: group.map(|_| hash),
         }
-    }
-
-    /// Returns up to `limit` records from `cursor`, which is empty at first. Without a group, it
-    /// returns those of all groups. Only an empty page marks the end. The request does not conflict
-    /// with changes to these records.
-    pub(crate) fn peek_page<R: Record>(
-        &self,
-        group: Option<&str>,
-        cursor: &[u8],
-        limit: usize,
-    ) -> Result<Vec<PeekedRecord<R>>, RequestError> {
-        let (start, end) = range_of::<BackendRows>(&self.key_prefix::<R>(group));
-        let range = (start.max(cursor.to_vec().into()), end);
-        let rows = self.context.view.peek::<BackendRows>(range, limit)?;
-        let records = rows.into_iter().map(|row| {
-            Ok(PeekedRecord {
-                record: decode(&row.value)?,
-                name: row.value.name,
-                revision: row.mod_revision,
-                cursor: successor(&key_of::<BackendRows>(&row.key)).into(),
-            })
-        });
-        records.collect()
     }
 
     /// Returns whether there are at least `count` records, which must fit in one page. Decrypts

@@ -117,6 +117,28 @@ fn replaced_and_deleted_passwords_stay_invalid_in_a_namespace() {
 }
 
 #[test]
+fn an_auth_method_is_unusable_once_no_user_keeps_a_password() {
+    for (deleted, unusable) in [(&["ann"][..], 0), (&["ann", "bob"], 1)] {
+        let mut cluster = TestCluster::new(1);
+        cluster.mount("auth/u", &userpass::BACKEND);
+        for user in ["ann", "bob"] {
+            set_password(&mut cluster, user, "old");
+        }
+        let snapshot = cluster.store.clone();
+
+        set_password(&mut cluster, "successor", "new");
+        for user in deleted {
+            cluster.delete(&format!("auth/u/users/{user}")).unwrap();
+        }
+
+        assert_eq!(
+            cluster.restore(&snapshot).unusable_auth_methods.len(),
+            unusable
+        );
+    }
+}
+
+#[test]
 fn a_deleted_mount_returns_with_its_passwords() {
     let mut cluster = TestCluster::new(1);
     cluster.mount("auth/u", &userpass::BACKEND);

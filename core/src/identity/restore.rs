@@ -43,8 +43,8 @@ pub(crate) fn correct_entities(
     })
 }
 
-/// Carries over a bar. A login whose alias returns is not subject to bars, so its entity is disabled
-/// instead, or has the enforcements that it had in the snapshot.
+/// Carries over a bar. A bar does not deny a login whose alias returns, so its entity is disabled
+/// instead, or has the enforcements that it had in the snapshot, including those of its own bar.
 fn keep_barred(
     snapshot: Context<'_>,
     mut bar: Row<BarredLogins>,
@@ -64,6 +64,16 @@ fn keep_barred(
 
     if bar.value.names.is_empty() {
         return Ok(());
+    }
+
+    // The row replaces the snapshot's, which can restrict other spellings of the name.
+    if let Some(Row { value: saved, .. }) = snapshot.view.peek_row::<BarredLogins>(&bar.key)? {
+        bar.value.names.extend(saved.names);
+        bar.value.disabled |= saved.disabled;
+        bar.value.enforcements.extend(saved.enforcements);
+        bar.value
+            .group_enforcements
+            .extend(saved.group_enforcements);
     }
     out.copy(snapshot.view, &bar)
 }

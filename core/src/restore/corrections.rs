@@ -9,7 +9,7 @@ use crate::{
     request_error::RequestError,
     state::{Op, Row, StoredRecord, Table, Txn, View},
     token::ErrorKind,
-    types::{EntityId, Namespace, limits::RESTORE_RETURNED_OBJECTS_MAX},
+    types::{EntityId, MountId, Namespace, limits::RESTORE_RETURNED_OBJECTS_MAX},
 };
 
 const UNSUPPORTED_WRITE: RequestError = RequestError::new(
@@ -71,6 +71,8 @@ pub struct Report {
     pub disabled_entities: BTreeSet<EntityId>,
     /// Certificates that stay revoked.
     pub certificates: u64,
+    /// The auth methods that are known to have no credentials left.
+    pub unusable_auth_methods: BTreeSet<MountId>,
     /// The first objects that return, each with its path from the root namespace.
     pub returned: Vec<(ReturnedKind, String)>,
     /// The number of objects that return.

@@ -22,7 +22,7 @@ pub struct OperatorAccess {
     pub is_caller_valid: bool,
     /// Whether any root token is valid.
     pub has_root_token: bool,
-    /// The paths of the root namespace's auth methods.
+    /// The paths of the root namespace's auth methods, without those that have no credentials left.
     pub auth_methods: Vec<String>,
 }
 
@@ -90,6 +90,7 @@ pub fn keep_operator(
         .iter()
         .flat_map(|mounts| mounts.iter())
         .filter(|mount| mount.kind() == MountKind::Auth && !mount.closing)
+        .filter(|mount| !out.report.unusable_auth_methods.contains(&mount.id))
         .map(|mount| format!("{}/", mount.path.as_str()));
 
     let access = OperatorAccess {
@@ -99,7 +100,7 @@ pub fn keep_operator(
     };
     if !access.is_caller_valid && !access.has_root_token && access.auth_methods.is_empty() {
         return Err(needs_exact(
-            "nobody could log in after this restore, because the snapshot has no auth method, and \
+            "nobody could log in after this restore, because the snapshot has no usable auth method, and \
              neither your token nor a valid root token; restore it with a root token, which is kept",
         ));
     }

@@ -71,8 +71,8 @@ pub enum RestoreError {
     },
     /// Members may not support corrections.
     #[error(
-        "credentials were revoked or changed since the snapshot, and only cluster version \
-         {CORRECTIONS_CLUSTER_VERSION} can keep them invalid"
+        "credentials have changed since the snapshot, and only cluster version \
+         {CORRECTIONS_CLUSTER_VERSION} can keep those changes"
     )]
     CorrectionsUnsupported,
     /// The snapshot exceeds the size limit.

@@ -339,8 +339,8 @@ fn stalled() -> Status {
 
 fn older_active_node() -> Error {
     let problem = format!(
-        "the active node runs an older release, whose restore revives revoked credentials: upgrade \
-         every node, then run `{RAISE_COMMAND}`"
+        "the active node may run an older release, whose restore revives revoked credentials: retry \
+         if an election is in progress, or upgrade every node, then run `{RAISE_COMMAND}`"
     );
     needs_exact(&problem).into()
 }

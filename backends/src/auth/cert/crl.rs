@@ -31,6 +31,7 @@ use crate::{
     },
     records::Record,
     request::Request,
+    restore::MountRestore,
 };
 
 const CRL: Field =
@@ -243,6 +244,19 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         parsed,
     )?;
     Ok(Reply::default())
+}
+
+/// Keeps the CRLs that were written since a snapshot. A deleted one returns.
+pub(super) fn correct_restore(mount: &mut MountRestore<'_, '_>) -> Result<(), RequestError> {
+    mount.for_each_change::<Crl>(None, |mount, crl| {
+        if crl.live.is_none() {
+            return Ok(());
+        }
+
+        mount
+            .for_each_change::<Bucket>(Some(&crl.name), |mount, bucket| mount.keep_live(&bucket))?;
+        mount.keep_live(&crl)
+    })
 }
 
 /// Downloads one CRL that is due again. A page is one CRL, because it can fill a transaction.

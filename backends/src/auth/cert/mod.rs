@@ -62,6 +62,7 @@ pub static BACKEND: Backend = Backend::new(
     reports_metadata: true,
     renew: login::renew,
 })
+.with_restore(crl::correct_restore)
 .with_periodic(crl::refresh)
 .since(ClusterVersion::V4);
 

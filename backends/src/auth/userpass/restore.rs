@@ -1,5 +1,7 @@
 //! Keeps replaced passwords invalid in a restore. A deleted user returns without a password.
 
+use std::collections::BTreeMap;
+
 use tenure_core::{request_error::RequestError, restore::ReturnedKind};
 
 use super::User;
@@ -11,6 +13,8 @@ pub(super) fn correct(mount: &mut MountRestore<'_, '_>) -> Result<(), RequestErr
         return Ok(());
     }
 
+    // Whether each user with a replaced or deleted password has one afterwards.
+    let mut changed = BTreeMap::new();
     mount.for_each_change::<User>(None, |mount, mut change| {
         let Some(mut user) = change.saved.take() else {
             return Ok(());
@@ -24,8 +28,32 @@ pub(super) fn correct(mount: &mut MountRestore<'_, '_>) -> Result<(), RequestErr
             return Ok(());
         }
 
+        changed.insert(change.name.clone(), password.is_some());
         user.password = password;
         mount.out.report.passwords += 1;
         mount.replace(&change, &user)
-    })
+    })?;
+
+    if !has_password(mount, &changed)? {
+        let id = mount.snapshot.mount.id;
+        mount.out.report.unusable_auth_methods.insert(id);
+    }
+    Ok(())
+}
+
+/// Returns whether any of the snapshot's users has a password after the restore.
+fn has_password(
+    mount: &MountRestore<'_, '_>,
+    changed: &BTreeMap<String, bool>,
+) -> Result<bool, RequestError> {
+    let mut cursor = Vec::new();
+
+    while let Some(user) = mount.snapshot.peek_page::<User>(None, &cursor, 1)?.pop() {
+        let had_password = user.record.password.is_some();
+        if *changed.get(&user.name).unwrap_or(&had_password) {
+            return Ok(true);
+        }
+        cursor = user.cursor;
+    }
+    Ok(false)
 }

@@ -1,13 +1,17 @@
 //! Keeps replaced MFA secrets, used codes and completed logins invalid in a restore.
 
-use tenure_core::request_error::RequestError;
+use tenure_core::{
+    identity::{self, EntityLookup},
+    request_error::RequestError,
+    types::EntityId,
+};
 
 use super::{
     PendingLogin,
     enrollment::Enrollment,
     inheritance::{find_by_id, visible_methods},
 };
-use crate::restore::MountRestore;
+use crate::{request::Scope, restore::MountRestore};
 
 pub(in crate::identity) fn correct_restore(
     mount: &mut MountRestore<'_, '_>,
@@ -35,9 +39,33 @@ fn keep_live_secrets(mount: &mut MountRestore<'_, '_>, method: &str) -> Result<(
             return Ok(());
         };
 
+        // A merge moves a secret to the other entity, but does not replace it.
+        if change.live.is_none()
+            && let Some(moved) = merged_enrollment(&mount.live, method, &change.name)?
+            && moved.has_same_secret(saved)
+        {
+            return mount.replace(&change, &moved);
+        }
+
         let live = change.live.as_ref();
         let is_replaced = live.is_none_or(|live| !live.has_same_secret(saved));
         mount.out.report.mfa_secrets += u64::from(is_replaced);
         mount.keep_live(&change)
     })
+}
+
+/// Returns the enrollment of the entity that this one was merged into.
+fn merged_enrollment(
+    live: &Scope<'_>,
+    method: &str,
+    entity: &str,
+) -> Result<Option<Enrollment>, RequestError> {
+    let Some(id) = EntityId::parse(entity) else {
+        return Ok(None);
+    };
+
+    match identity::find(live.context, EntityLookup::MergedId(id))? {
+        Some(survivor) => live.get((method, &survivor.id.to_string())),
+        None => Ok(None),
+    }
 }

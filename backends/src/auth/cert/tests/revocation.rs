@@ -244,3 +244,22 @@ fn every_crl_in_a_file_counts() {
         "failed to parse CRL",
     );
 }
+
+#[test]
+fn a_restore_revives_no_certificate_that_a_later_crl_lists() {
+    for has_earlier_crl in [false, true] {
+        let (mut cluster, root) = (new_cluster(), Identity::ca("root", None));
+        let [stolen, other] = [7, 8].map(|serial| with_serial("orders", &root, serial, false));
+        set_role(&mut cluster, &root, json!({}));
+        if has_earlier_crl {
+            upload(&mut cluster, &root, 100..2_000);
+        }
+        let snapshot = cluster.store.clone();
+
+        upload(&mut cluster, &root, [7]);
+        cluster.restore(&snapshot);
+
+        assert!(log_in(&mut cluster, &[&stolen]).is_err());
+        assert!(log_in(&mut cluster, &[&other]).is_ok());
+    }
+}

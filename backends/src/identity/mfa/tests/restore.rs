@@ -32,3 +32,16 @@ fn a_used_code_and_a_completed_login_stay_used() {
     assert_eq!(reason(fixture.finish(&requirement)), "INVALID_MFA_REQUEST");
     assert!(fixture.log_in_with_code("ann").is_ok());
 }
+
+#[test]
+fn a_secret_that_a_merge_moved_stays_valid() {
+    let mut fixture = Fixture::new();
+    let snapshot = fixture.cluster.store.clone();
+
+    let target = fixture.write("identity/entity", json!({}))["id"].take();
+    let merge = json!({"from_entity_ids": [fixture.ann], "to_entity_id": target});
+    fixture.write("identity/entity/merge", merge);
+    assert_eq!(fixture.cluster.restore(&snapshot).mfa_secrets, 0);
+
+    assert!(fixture.log_in_with_code("ann").is_ok());
+}

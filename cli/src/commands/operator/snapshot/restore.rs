@@ -251,7 +251,9 @@ fn describe_corrections(report: &RestoreReport) -> Vec<String> {
     }
     for object in &report.returned {
         let note = match object.kind.as_str() {
-            "namespace" | "mount" => " (with its saved passwords, secret IDs and certificates)",
+            "namespace" | "mount" => {
+                " (with its saved passwords, secret IDs and certificates, and without what was disabled in it since)"
+            }
             "role" => " (with its secret IDs that have no use limit)",
             "user" => " (without a password)",
             "entity" => " (without its tokens)",
@@ -278,15 +280,17 @@ fn describe_access(report: &RestoreReport) -> String {
     let root = if report.root_token_valid {
         "A root token is valid."
     } else {
-        "No root token is valid."
+        "No root token is valid; `tenure operator generate-root` creates one."
     };
 
     if report.caller_token_valid {
         format!("Your token is still valid. {root}")
     } else if report.auth_methods.is_empty() {
-        format!("WARNING! Your token is no longer valid, and there is no auth method. {root}")
+        format!("WARNING! Your token is no longer valid, and no auth method is usable. {root}")
     } else {
         let paths = report.auth_methods.join(", ");
-        format!("WARNING! Your token is no longer valid. Log in again at {paths}. {root}")
+        format!(
+            "WARNING! Your token is no longer valid. Log in again at {paths}, with a login that the snapshot has. {root}"
+        )
     }
 }
