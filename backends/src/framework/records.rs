@@ -29,7 +29,7 @@ pub trait Record: Message + Default {
     const KIND: u8;
 }
 
-/// A record that was read by [`Request::peek_page`].
+/// A record that was read by [`Scope::peek_page`].
 pub(crate) struct PeekedRecord<R> {
     pub name: String,
     pub record: R,
@@ -269,7 +269,7 @@ impl Request<'_> {
     }
 
     /// Returns whether there are at least `count` records, which must fit in one page. Decrypts
-    /// nothing. See [`Self::peek_page`].
+    /// nothing. See [`Scope::peek_page`].
     pub(crate) fn has_at_least<R: Record>(
         &self,
         group: Option<&str>,
@@ -280,7 +280,7 @@ impl Request<'_> {
         Ok(keys.len() >= count)
     }
 
-    /// Calls `visit` for the records of every page. See [`Self::peek_page`].
+    /// Calls `visit` for the records of every page. See [`Scope::peek_page`].
     pub(crate) fn peek_all<R: Record>(
         &self,
         group: Option<&str>,
