@@ -15,6 +15,12 @@ async fn new_token(root: &Client) -> TestResult<Secret> {
     Ok(create_token(root, token_request("saved")).await?.0)
 }
 
+/// Waits until the node is active again. Just after a restore, its health check can still report the
+/// previous activation, but a write waits for the next one.
+async fn wait_for_writes(root: &Client) -> TestResult {
+    new_token(root).await.map(drop)
+}
+
 /// A standby restores while another node is down, and while tokens are being revoked. No revocation
 /// that was acknowledged is undone, on any node.
 #[test]
@@ -65,7 +71,7 @@ fn revocations_before_and_during_a_restore_hold_on_every_node() {
 #[test]
 fn only_an_exact_restore_revives_a_token_over_http() {
     run(async |scenario| {
-        let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
+        let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.client()?;
         let token = new_token(&root).await?;
         let file = save(&root).await?;
@@ -84,7 +90,7 @@ fn only_an_exact_restore_revives_a_token_over_http() {
             let response = http.upload("POST", &target, body).await?.must_be(status)?;
             ensure!(status == 204 || response.text("/errors/0")?.contains("exa"), "{response:?}");
 
-            cluster.wait_active().await?;
+            wait_for_writes(&root).await?;
             if is_valid {
                 cluster.node(0)?.ensure_accepts(&token).await?;
             } else {
@@ -106,7 +112,7 @@ fn a_snapshot_whose_history_was_discarded_needs_exact() {
         let newer = save(&root).await?;
 
         restore(&root, &older, false).await?;
-        cluster.wait_active().await?;
+        wait_for_writes(&root).await?;
         let error = restore(&root, &newer, true).await.err().ok_or("it was restored")?;
         ensure!(error.code() == Code::FailedPrecondition, "{error}");
         ensure!(error.reason() == Some("RESTORE_NEEDS_EXACT"), "{error}");
@@ -124,7 +130,7 @@ fn a_snapshot_whose_history_was_discarded_needs_exact() {
 #[test]
 fn the_command_reports_what_stayed_invalid_and_what_returned() {
     run(async |scenario| {
-        let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
+        let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.client()?;
         let token = new_token(&root).await?;
         super::write_large_secrets(&root, 0).await?;
@@ -144,7 +150,7 @@ fn the_command_reports_what_stayed_invalid_and_what_returned() {
             let stderr = String::from_utf8_lossy(&output.stderr);
             ensure!(output.status.success(), "{stderr}");
             ensure!(expected.iter().all(|text| stderr.contains(text)), "{stderr}");
-            cluster.wait_active().await?;
+            wait_for_writes(&root).await?;
         }
         Ok(cluster.node(0)?.ensure_accepts(&token).await?)
     });

@@ -80,7 +80,8 @@ fn routes_read_exactly_their_declared_fields() {
     // An invalid `Backup` causes a warning instead of the error that shows whether a field is read.
     let names = std::collections::BTreeSet::from_iter(names.filter(|name| *name != "Backup"));
     assert!(names.len() > 80, "{}", names.len());
-    for entry in writes() {
+    // The body of a streamed route is a file, and its fields are query parameters.
+    for entry in writes().filter(|entry| !matches!(entry.handler, Handler::Streamed(_))) {
         for (object, declared) in objects(entry) {
             for name in &names {
                 // No field has this type.

@@ -32,7 +32,6 @@ fn check(server: &DevServer, flags: &str, files: &str, code: u8) -> String {
 #[test]
 fn every_way_out_of_an_enforcement_is_a_gain() {
     let (server, files) = start();
-    let alias = r#"entity "ann" alias "userpass""#;
 
     for (old, new, label) in [
         (enforcement("e", STAFF).as_str(), "", r#"group "staff""#),
@@ -41,14 +40,28 @@ fn every_way_out_of_an_enforcement_is_a_gain() {
         (r#"["jwt"]"#, r#"["oidc"]"#, "every auth method of type jwt"),
         (r#"["ann"]"#, "[]", r#"entity "ann""#),
         (r#"["ops"]"#, "[]", r#"group "ops""#),
-        (r#"name = "ann""#, r#"name = "other""#, alias),
-        (r#"alias "userpass" { name = "ann" }"#, "", alias),
         ("Admins", "Others", r#"group "external" alias"#),
         (r#"["admins"]"#, "[]", "auth/ldap/users/bob"),
     ] {
         let plan = check(&server, "-prune", &files.replacen(old, new, 1), 1);
         let line = format!("  {label}\n      no longer needs a code from \"phone\"");
         assert_contains(&plan, &[&line]);
+    }
+}
+
+#[test]
+fn renaming_or_deleting_an_enforced_alias_bars_its_login() {
+    let (server, files) = start();
+
+    for (old, new) in [
+        (r#"name = "ann""#, r#"name = "other""#),
+        (r#"alias "userpass" { name = "ann" }"#, ""),
+    ] {
+        let plan = check(&server, "-prune", &files.replacen(old, new, 1), 2);
+        assert_contains(
+            &plan,
+            &["the login \"ann\" of auth/userpass\n      is barred"],
+        );
     }
 }
 
