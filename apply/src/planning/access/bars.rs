@@ -98,8 +98,9 @@ fn stored_aliases<'w>(world: &World<'w>) -> impl Iterator<Item = (&'w Address, &
         .filter_map(|stored| Some((&stored.address, stored.values.get("name")?.as_str()?)))
 }
 
-/// Returns the bars for the aliases that the world's changes remove. The order of the writes is not
-/// known, so a restriction counts only if the changes leave it in place.
+/// Returns the bars for the aliases that the world's changes remove. An entity is disabled before
+/// its aliases are removed. The order of the other writes is not known, so an enforcement counts
+/// only if the changes leave it in place.
 fn removed_aliases(world: &World<'_>) -> Vec<StoredBar> {
     let removed = Vec::from_iter(stored_aliases(world).filter(|(alias, name)| {
         !world
@@ -127,10 +128,8 @@ fn removed_aliases(world: &World<'_>) -> Vec<StoredBar> {
             group_enforcements: BTreeSet::new(),
         };
 
-        let is_disabled = [Some(owner), world.get(owner.address)]
-            .iter()
-            .flatten()
-            .all(|entity| entity.values.contains_key("disabled"));
+        let entity = world.get(owner.address).unwrap_or(owner);
+        let is_disabled = entity.values.contains_key("disabled");
         let [old, new] = coverages
             .each_ref()
             .map(|coverage| coverage.lasting(&key, &alias.mount));
