@@ -19,6 +19,8 @@ export class ApiError extends Error {
     message: string,
     /** gRPC only: the reason from errors.proto, such as "COMPACTED". */
     readonly reason = "",
+    /** Whether the server failed, so that the error says nothing about the request or its object. */
+    readonly isServerFault = false,
   ) {
     super(message);
   }
@@ -83,7 +85,7 @@ export function toApiError(error: unknown): ApiError {
   if (error.cause instanceof ApiError) return error.cause;
   const { reason } = errorInfo(error);
   if (reason === "" && [Code.Unknown, Code.Canceled, Code.Internal].includes(error.code)) return networkError();
-  return new ApiError(KINDS[error.code] ?? "invalid", error.rawMessage, reason);
+  return new ApiError(KINDS[error.code] ?? "invalid", error.rawMessage, reason, error.code === Code.Internal);
 }
 
 /** Returns `fallback` if the request fails with one of `kinds`. */

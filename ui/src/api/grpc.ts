@@ -10,11 +10,14 @@ import { isWithin, NAMESPACE_HEADER, pageNamespace, ROOT } from "../lib/namespac
 import { useStore } from "../lib/store";
 import { type ApiError, errorInfo, MAYBE_APPLIED, noteNamespaceFailure, toApiError } from "./errors";
 import { forgetNamespaceSupport, requireNamespaceSupport } from "./namespace-support";
+import { reportWarnings } from "./reports";
 import { homeNamespace, session, tokenRejected } from "./session";
 
 const MAX_RETRIES = 6;
 /** The server sends a message every five seconds, so a longer silence means a dead connection. */
 const STREAM_SILENCE_MILLISECONDS = 20_000;
+/** The calls that change something, although they are idempotent. */
+const IDEMPOTENT_WRITE = /^(Renew|Revoke|Tidy)/;
 
 /** Returns the options of a call in another namespace than the page's. */
 export function inNamespace(namespace: string, signal?: AbortSignal): CallOptions {
@@ -30,7 +33,7 @@ function noteFailure(error: ApiError, token: string | undefined): void {
   if (error.kind === "unauthenticated" && isWithin(pageNamespace, homeNamespace())) tokenRejected(token);
 }
 
-/** Adds the token and the namespace, and retries idempotent unary calls through a failover. */
+/** Adds the token and the namespace, reports a write's warnings, and retries idempotent unary calls through a failover. */
 const authenticate: Interceptor = (next) => async (call) => {
   const current = call.header.has("x-vault-token") ? undefined : session.value;
   if (current) call.header.set("x-vault-token", current.token);
@@ -45,7 +48,11 @@ const authenticate: Interceptor = (next) => async (call) => {
     await requireNamespaceSupport(namespace);
 
     try {
-      return await next({ ...call, signal });
+      const response = await next({ ...call, signal });
+      if (!response.stream && (!repeatable || IDEMPOTENT_WRITE.test(call.method.name)))
+        reportWarnings(response.message);
+
+      return response;
     } catch (cause) {
       const error = toApiError(cause);
       noteFailure(error, current?.token);

@@ -14,6 +14,7 @@ import {
 } from "./errors";
 import { checkToken } from "./grpc";
 import { forgetNamespaceSupport, requireNamespaceSupport } from "./namespace-support";
+import { report, reportWarnings } from "./reports";
 import { session, tokenRejected } from "./session";
 
 /** How long a request is retried, which covers an election. */
@@ -40,6 +41,8 @@ export interface Options {
   deduplicate?: boolean;
   /** Returns a 404 response instead of failing. */
   allowNotFound?: boolean;
+  /** Leaves the warnings of a write to the caller. */
+  quiet?: boolean;
 }
 
 /** The envelope of most responses. */
@@ -69,11 +72,25 @@ async function responseError(response: Response, token: string | undefined): Pro
   return new ApiError(
     kind,
     message || (status === 404 ? "Nothing exists at this path." : `The server responded with status ${status}.`),
+    "",
+    status >= 500,
   );
 }
 
 function withOutcome(error: ApiError, maybeApplied: boolean): ApiError {
   return maybeApplied ? new ApiError(error.kind, `${error.message}\n${MAYBE_APPLIED}`) : error;
+}
+
+async function reportResponse(response: Response): Promise<void> {
+  const body: unknown = await response
+    .clone()
+    .json()
+    .catch(() => undefined);
+  const header = response.headers.get("X-Tenure-Warning");
+
+  // A body repeats the warnings of the header.
+  if (body === undefined && header) report([header]);
+  else reportWarnings(body);
 }
 
 /** Sends a request, retries it while that is safe, and returns a successful response. */
@@ -102,6 +119,7 @@ export async function send(method: Method, path: string, options: Options = {}):
     const response = await fetch(url, { method, headers, body, signal, cache: "no-store", redirect: "error" }).catch(
       () => undefined,
     );
+    if (response?.ok && method !== "GET" && !options.quiet) await reportResponse(response);
     if (response?.ok || (response?.status === 404 && options.allowNotFound)) return response;
     const error = response ? await responseError(response, token) : networkError();
     if (error.kind === "unauthenticated") tokenRejected(token);

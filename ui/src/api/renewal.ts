@@ -22,7 +22,9 @@ function renewIfDue(): void {
   if (!active || info.expiresAt - now > half || now - attemptedAt < Math.min(RETRY_MILLISECONDS, half / 2)) return;
   attemptedAt = now;
   const current = session.value;
-  renewToken().catch((error) => (denied ||= session.value === current && toApiError(error).kind === "denied"));
+  renewToken({ quiet: true }).catch(
+    (error) => (denied ||= session.value === current && toApiError(error).kind === "denied"),
+  );
 }
 
 export function renewDuringActivity(): void {

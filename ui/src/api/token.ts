@@ -140,7 +140,9 @@ export async function signIn(
 }
 
 /** Renews the token by its TTL at creation. The server's default is the last increment, which can be tiny. */
-export async function renewToken(): Promise<void> {
-  await write("auth/token/renew-self", { increment: tokenInfo.value?.creationTtlSeconds }, { idempotent: true });
+export async function renewToken({ quiet = false } = {}): Promise<void> {
+  const increment = tokenInfo.value?.creationTtlSeconds;
+
+  await write("auth/token/renew-self", { increment }, { idempotent: true, quiet });
   refreshToken();
 }

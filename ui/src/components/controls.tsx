@@ -14,6 +14,7 @@ interface ButtonProps {
   href?: string;
   onClick?: () => void;
   submit?: boolean;
+  /** Set this on every button that sends a request. It then treats a double click as one click. */
   busy?: boolean;
   disabled?: boolean;
   expanded?: boolean;
@@ -44,11 +45,13 @@ export function Button({
         {content}
       </a>
     );
+  // The first click's request can finish before the second click of a double click.
+  const click = (event: MouseEvent) => (busy !== undefined && event.detail > 1 ? event.preventDefault() : onClick?.());
   return (
     <button
       {...shared}
       type={submit ? "submit" : "button"}
-      onClick={onClick}
+      onClick={click}
       disabled={disabled}
       aria-busy={busy}
       aria-expanded={expanded}

@@ -1,8 +1,10 @@
 // Modal dialogs. Render one to open it; it closes with the view that owns it.
-import type { ComponentChildren } from "preact";
-import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { type ComponentChildren, createContext } from "preact";
+import { useContext, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { DISCARD_CHANGES, useUnsavedWarning } from "../lib/guard";
 import { useAction } from "../lib/hooks";
 import { Button, Form, TextField } from "./controls";
+import { Reports } from "./reports";
 import { ErrorNotice } from "./states";
 import { CliCommand } from "./values";
 
@@ -10,10 +12,29 @@ interface DialogProps {
   title: string;
   onClose: () => void;
   wide?: boolean;
+  /** Asks before the dialog closes or its view is left: true for unsaved input, or the question for a secret. */
+  unsaved?: boolean | string;
+  /** Keeps the dialog open while its request is in progress. */
+  busy?: boolean;
   children?: ComponentChildren;
 }
 
-export function Dialog({ title, onClose, wide, children }: DialogProps) {
+const Closing = createContext({ close: (): void => undefined, busy: false });
+
+/** Closes the dialog around it, as Escape does. */
+export function CloseButton({ primary, children }: { primary?: boolean; children: ComponentChildren }) {
+  const { close, busy } = useContext(Closing);
+  return (
+    <Button variant={primary ? "primary" : undefined} disabled={busy} onClick={close}>
+      {children}
+    </Button>
+  );
+}
+
+export function Dialog({ title, onClose, wide, unsaved, busy = false, children }: DialogProps) {
+  const question = typeof unsaved === "string" ? unsaved : undefined;
+  useUnsavedWarning(Boolean(unsaved), question);
+  const close = () => void (busy || (unsaved && !confirm(question ?? DISCARD_CHANGES)) || onClose());
   const dialog = useRef<HTMLDialogElement>(null);
   const id = useId();
   useLayoutEffect(() => {
@@ -28,16 +49,19 @@ export function Dialog({ title, onClose, wide, children }: DialogProps) {
   // Only the owner closes the dialog, by removing it. Browsers let a second Escape override that.
   const cancel = (event: Event) => {
     event.preventDefault();
-    onClose();
+    close();
   };
   const reopen = () => dialog.current?.isConnected && dialog.current.showModal();
   return (
     <dialog ref={dialog} class={wide ? "wide" : ""} aria-labelledby={id} onCancel={cancel} onClose={reopen}>
       <header>
         <h2 id={id}>{title}</h2>
-        <Button variant="quiet" icon="close" label="Close" onClick={onClose} />
+        <Button variant="quiet" icon="close" label="Close" onClick={close} />
       </header>
-      <div class="stack">{children}</div>
+      <div class="stack">
+        <Reports onlyNew />
+        <Closing.Provider value={{ close, busy }}>{children}</Closing.Provider>
+      </div>
     </dialog>
   );
 }
@@ -69,7 +93,7 @@ export function ConfirmDialog({
   const task = useAction();
   const blocked = disabled || (confirmText !== undefined && typed !== confirmText);
   return (
-    <Dialog {...dialog} onClose={() => task.busy || dialog.onClose()}>
+    <Dialog {...dialog} busy={task.busy}>
       <Form onSubmit={() => blocked || task.run(() => run().then(dialog.onClose))}>
         {children}
         {confirmText !== undefined && (
@@ -78,9 +102,7 @@ export function ConfirmDialog({
         <CliCommand command={command} />
         <ErrorNotice error={task.error} />
         <div class="row end">
-          <Button disabled={task.busy} onClick={dialog.onClose}>
-            Cancel
-          </Button>
+          <CloseButton>Cancel</CloseButton>
           <Button submit variant={danger ? "danger" : "primary"} busy={task.busy} disabled={blocked}>
             {action}
           </Button>

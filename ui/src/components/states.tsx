@@ -52,14 +52,23 @@ export function Notice({
   );
 }
 
+/** Scrolls its children into view when they appear, and when `subject` changes. */
+export function InView({ subject, children }: { subject?: unknown; children: ComponentChildren }) {
+  const element = useRef<HTMLDivElement>(null);
+  useEffect(() => void element.current?.scrollIntoView({ block: "nearest" }), [subject]);
+  return (
+    <div ref={element} class="in-view">
+      {children}
+    </div>
+  );
+}
+
 /** The error of an action, if there is one. */
 export function ErrorNotice({ error }: { error?: ApiError }) {
-  const element = useRef<HTMLDivElement>(null);
-  useEffect(() => void element.current?.scrollIntoView({ block: "nearest" }), [error]);
   return error ? (
-    <div ref={element}>
+    <InView subject={error}>
       <Notice tone="danger">{error.message}</Notice>
-    </div>
+    </InView>
   ) : null;
 }
 

@@ -1,7 +1,10 @@
 // Hooks that load data and run actions.
 import { useCallback, useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { type ApiError, toApiError } from "../api/errors";
+import { clearReports, report } from "../api/reports";
+import { session } from "../api/session";
 import { sleep, visible } from "./async";
+import { hasUnsaved } from "./guard";
 import { Store, useStore } from "./store";
 
 const RETRY_MILLISECONDS = 5000;
@@ -10,14 +13,18 @@ const ROW_SETTLE_MILLISECONDS = 150;
 export interface Loaded<T> {
   /** Undefined until the first load succeeds. A reload keeps the previous data meanwhile. */
   data?: T;
+  /** Why the last load failed. If there is `data` too, it may be out of date. */
   error?: ApiError;
   /** Loads again. Calls during a load are merged into one more load. */
   reload: () => void;
 }
 
+/** Returns whether an error leaves open that the data still exists, and that the token may read it. */
+const isInconclusive = (error: ApiError): boolean => error.transient || error.isServerFault;
+
 /**
- * Calls `load` now and when `inputs` change, and again after a transient error.
- * Never returns data that belongs to earlier inputs.
+ * Calls `load` now and when `inputs` change, and again after a failure of the server or the network. Any other
+ * error drops the data, as soon as that loses no unsaved input. Never returns data that belongs to earlier inputs.
  */
 export function useLoad<T>(load: (signal: AbortSignal) => Promise<T>, inputs: unknown[]): Loaded<T> {
   const latest = useRef(load);
@@ -28,6 +35,8 @@ export function useLoad<T>(load: (signal: AbortSignal) => Promise<T>, inputs: un
     let requested = 0;
     let retry: ReturnType<typeof setTimeout> | undefined;
     const reload = (): void => void (requested++ === 0 && run());
+    const fail = (error: ApiError): void =>
+      state.set({ error, data: isInconclusive(error) || hasUnsaved.value ? state.value.data : undefined });
     const run = async () => {
       while (requested > 0 && !controller.signal.aborted) {
         requested = 1;
@@ -35,18 +44,23 @@ export function useLoad<T>(load: (signal: AbortSignal) => Promise<T>, inputs: un
           state.set({ data: await latest.current(controller.signal) });
         } catch (cause) {
           const error = toApiError(cause);
-          state.set({ error, data: error.transient ? state.value.data : undefined });
+          fail(error);
           clearTimeout(retry);
-          if (error.transient) retry = setTimeout(reload, RETRY_MILLISECONDS);
+          if (isInconclusive(error)) retry = setTimeout(reload, RETRY_MILLISECONDS);
         }
         requested -= 1;
       }
     };
-    return { controller, state, reload };
+    return { controller, state, reload, fail };
   }, inputs);
   useLayoutEffect(() => {
     loader.reload();
-    return () => loader.controller.abort();
+    const unsubscribe = hasUnsaved.subscribe(() => loader.state.value.error && loader.fail(loader.state.value.error));
+
+    return () => {
+      unsubscribe();
+      loader.controller.abort();
+    };
   }, [loader]);
   return { ...useStore(loader.state), reload: loader.reload };
 }
@@ -66,21 +80,49 @@ export interface Action {
   run: (task: () => Promise<unknown>) => void;
 }
 
-/** Tracks a task that the user starts, such as a save. */
-export function useAction(): Action {
-  const [state, setState] = useState<Omit<Action, "run">>({ busy: false });
+/**
+ * Holds a result until `inputs` change. The setter belongs to the inputs of its render, so a response that arrives
+ * after a change is dropped too. A result that is shown only once needs `useUntaken` instead.
+ */
+export function useResult<T>(inputs: unknown[]): [T | undefined, (result: T | undefined) => void] {
+  const store = useMemo(() => new Store<T | undefined>(undefined), inputs);
+
+  return [useStore(store), (result) => store.set(result)];
+}
+
+/**
+ * Tracks a task that the user starts, such as a save. Its error goes when `inputs` change. If the view closes before
+ * the task fails, the page reports the error.
+ */
+export function useAction(inputs: unknown[] = []): Action {
+  const [busy, setBusy] = useState(false);
+  const [error, setError] = useResult<ApiError>(inputs);
   const running = useRef(false);
+  const show = useRef<typeof setError | undefined>(setError);
+  show.current = setError;
+  useLayoutEffect(() => () => (show.current = undefined), []);
+
   const run = useCallback((task: () => Promise<unknown>) => {
     if (running.current) return;
+    const owner = session.value;
     running.current = true;
-    setState({ busy: true });
+    setBusy(true);
+    show.current?.(undefined);
+    clearReports();
+
     Promise.resolve()
       .then(task)
-      .then(() => setState({ busy: false }))
-      .catch((cause) => setState({ busy: false, error: toApiError(cause) }))
-      .finally(() => (running.current = false));
+      .catch((cause) => {
+        if (show.current) show.current(toApiError(cause));
+        else if (session.value === owner) report([toApiError(cause).message], "danger");
+      })
+      .finally(() => {
+        running.current = false;
+        setBusy(false);
+      });
   }, []);
-  return { ...state, run };
+
+  return { busy, error, run };
 }
 
 /** Calls `tick` periodically while the tab is visible, and at once when it becomes visible. */

@@ -1,7 +1,10 @@
 // Maps URLs under /ui/ to views. A URL may contain names, but never a token or a secret value.
-import { useLayoutEffect } from "preact/hooks";
+import { clearReports } from "../api/reports";
+import { mayLeave, releaseGuard } from "./guard";
 import { namespaceArgument, namespaceOfUrl, pageNamespace } from "./namespace";
 import { Store, useStore } from "./store";
+
+export { mayLose, useUnsavedWarning } from "./guard";
 
 const BASE = "/ui/";
 
@@ -30,8 +33,6 @@ export function currentRoute(): Route {
 
 const route = new Store(currentRoute());
 let routeUrl = location.href;
-/** What leaving the view would lose. `question` is set for something that cannot be entered again. */
-const unsaved = new Set<{ question?: string }>();
 
 /** The URL in another namespace that the browser is loading. This page shows nothing meanwhile. */
 export const switchingTo = new Store<string | undefined>(undefined);
@@ -70,7 +71,7 @@ function publish(): void {
 }
 
 function loadPage(url: string, replace = false): void {
-  unsaved.clear();
+  releaseGuard();
   switchingTo.set(url);
 
   if (replace) location.replace(url);
@@ -95,32 +96,20 @@ export function setQuery(changes: Query): void {
   });
 }
 
-/** While `active` is true, asks before a link, the back button or a reload leaves the view. */
-export function useUnsavedWarning(active: boolean, question?: string): void {
-  useLayoutEffect(() => {
-    if (!active) return;
-    const entry = { question };
-    unsaved.add(entry);
-    return () => void unsaved.delete(entry);
-  }, [active, question]);
-}
-
-/** Asks before something is lost that cannot be entered again, such as an issued private key. */
-export const mayLose = () => [...unsaved].every(({ question }) => question === undefined || confirm(question));
-
-const mayLeave = () =>
-  mayLose() && ([...unsaved].every(({ question }) => question) || confirm("Discard your unsaved changes?"));
-
 /** Opens a view, unless the user prefers to keep unsaved input. */
 export function follow(url: string): void {
-  if (mayLeave()) navigate(url);
+  if (!mayLeave()) return;
+
+  clearReports();
+  navigate(url);
 }
 
-addEventListener("beforeunload", (event) => unsaved.size > 0 && event.preventDefault());
 addEventListener("popstate", () => {
-  if (switchingTo.value || namespaceOfUrl(location.href) !== pageNamespace) location.reload();
-  else if (mayLeave()) publish();
-  else history.pushState(null, "", routeUrl);
+  if (switchingTo.value || namespaceOfUrl(location.href) !== pageNamespace) return location.reload();
+  if (!mayLeave()) return history.pushState(null, "", routeUrl);
+
+  clearReports();
+  publish();
 });
 
 // Plain <a href> elements navigate without a page load.

@@ -12,9 +12,9 @@ import { CliCommand, Countdown, Facts } from "../components/values";
 import { cli } from "../lib/command";
 import { useAction, useInterval, useNow } from "../lib/hooks";
 import { namespaceFlag, namespaceLabel, pageNamespace } from "../lib/namespace";
-import { mayLose } from "../lib/router";
 import { useStore } from "../lib/store";
 import { EnrollmentDialog, SELF_ENROLL_PATH } from "../screens/mfa/enrollment";
+import { maySignOut } from "./sign-out";
 import { theme } from "./theme";
 
 const LOOKUP_INTERVAL_MILLISECONDS = 30_000;
@@ -84,7 +84,7 @@ function AccountDialog({ onClose }: { onClose: () => void }) {
           <Button onClick={() => setEnrolling(true)}>Set up MFA</Button>
         )}
         {!info?.batch && can("auth/token/revoke-self", "update") && (
-          <Button onClick={() => setRevoking(true)}>Revoke token</Button>
+          <Button onClick={() => setRevoking(maySignOut())}>Revoke token</Button>
         )}
         {renewable && (
           <Button busy={renewal.busy} onClick={() => renewal.run(renewToken)}>
@@ -113,7 +113,7 @@ export function Account() {
           )}
         </span>
       </button>
-      <Button variant="quiet" icon="auth" label="Sign out" onClick={() => mayLose() && signOut()} />
+      <Button variant="quiet" icon="auth" label="Sign out" onClick={() => maySignOut() && signOut()} />
       {open && <AccountDialog onClose={() => setOpen(false)} />}
     </div>
   );

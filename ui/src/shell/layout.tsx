@@ -8,6 +8,7 @@ import { homeNamespace } from "../api/session";
 import { Button } from "../components/controls";
 import { Icon } from "../components/icon";
 import { Page } from "../components/page";
+import { Reports } from "../components/reports";
 import { SnapshotNotice } from "../components/snapshot-notice";
 import { Empty, ErrorState, Notice } from "../components/states";
 import { pageNamespace, ROOT } from "../lib/namespace";
@@ -113,6 +114,7 @@ export function Layout() {
         <Account />
       </aside>
       <main ref={main} tabIndex={-1}>
+        <Reports />
         <SnapshotNotice />
         {unreachable && (
           <Notice tone="warning">This node is not responding. The console reconnects when it is back.</Notice>

@@ -94,9 +94,9 @@ export function DeleteNamespace({ path, onClose }: Props): ComponentChildren {
   async function run(): Promise<void> {
     await checkUnchanged(path, preview?.record);
 
-    const { deleting, warnings } = await namespaces.deleteNamespace({ name }, inNamespace(parent));
-    const outcome = deleting ? `The deletion of ${label} has begun.` : "Nothing was deleted:";
-    toast([outcome, ...warnings].join(" "), warnings.length > 0 ? "warning" : "success");
+    const { deleting } = await namespaces.deleteNamespace({ name }, inNamespace(parent));
+    if (deleting) toast(`The deletion of ${label} has begun.`);
+    else toast("Nothing was deleted.", "warning");
   }
 
   if (preview?.record === "absent" || preview?.hasChildren)

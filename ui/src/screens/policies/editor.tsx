@@ -90,8 +90,8 @@ async function savePolicy(draft: Draft, saved: Draft | undefined, accepted?: Ris
   const lifted = TEMPLATE_OPTIONS.filter(({ key }) => saved && !saved[key] && draft[key]);
   const risks = { lifted, locksOut: await mayLockOut(draft, saved), conflict: await findConflict(draft.name, saved) };
   if ((risks.conflict || risks.locksOut || lifted.length > 0) && !sameJson(risks, accepted)) return risks;
-  const { warnings } = await policies.writePolicy(draft);
-  toast([`Saved ${draft.name}.`, ...warnings].join(" "), warnings.length > 0 ? "warning" : "success");
+  await policies.writePolicy(draft);
+  toast(`Saved ${draft.name}.`);
   return undefined;
 }
 
