@@ -29,7 +29,7 @@ redacted_debug! {
         accessor, r#type, policies, path, meta, display_name, num_uses, orphan, renewable,
         entity_id, role, bound_cidrs, creation_time, issue_time, last_renewal_time,
         expire_time, ttl, creation_ttl, explicit_max_ttl, period, parent_accessor, namespace_path,
-        identity_policies, ancestor_expire_time, confined
+        identity_policies, ancestor_expire_time, confined, entity_disabled
     );
     LoginRequest: (data) (path);
     HashAuditInputRequest: (input) (path);

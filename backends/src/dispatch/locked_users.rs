@@ -136,7 +136,7 @@ pub fn locked_users(
 /// not locked.
 ///
 /// # Errors
-/// Fails if the state cannot be read.
+/// Fails if no auth method has the accessor, or if the state cannot be read.
 pub fn unlock_user(
     permit: &Permit<'_, ManageLockedUsers>,
     calls: &ExternalCalls,
@@ -152,19 +152,24 @@ pub fn unlock_user(
         return Ok(txn);
     };
 
-    if let Some((mount, in_path)) = find_mount(context, mount_accessor)? {
-        let name = in_path.map_or_else(
-            || name.clone(),
-            |in_path| {
-                NameInPath {
-                    segment: 0,
-                    ..in_path
-                }
-                .normalize(name)
-            },
-        );
-        calls.login.unlock(context, mount, &name, &mut txn);
-    }
+    let (mount, in_path) = find_mount(context, mount_accessor)?.ok_or_else(|| {
+        RequestError::argument(
+            "mount_accessor",
+            "no auth method with logins has this accessor in this namespace; use an accessor \
+             from sys/locked-users or sys/auth, not a mount path",
+        )
+    })?;
+    let name = in_path.map_or_else(
+        || name.clone(),
+        |in_path| {
+            NameInPath {
+                segment: 0,
+                ..in_path
+            }
+            .normalize(name)
+        },
+    );
+    calls.login.unlock(context, mount, &name, &mut txn);
 
     Ok(txn)
 }
@@ -259,15 +264,23 @@ mod tests {
         }
     }
 
-    fn unlock(cluster: &mut TestCluster, accessor: &str, name: &str) {
+    fn unlock(cluster: &mut TestCluster, accessor: &str, name: &str) -> Result<(), RequestError> {
         let root = cluster.root.clone();
-        let done = cluster.execute(|context, _, calls| {
+        cluster.execute(|context, _, calls| {
             let caller = identify(context, &root)?;
             let action = ManageLockedUsers::unlock(accessor, name)?;
             let txn = unlock_user(&authorize(context, &caller, action)?, calls)?;
             Ok(Plan { txn, response: () })
-        });
-        done.unwrap();
+        })
+    }
+
+    #[test]
+    fn unlock_rejects_an_unknown_accessor() {
+        let mut cluster = new_cluster(1);
+        for accessor in ["one", "auth_userpass_00000000"] {
+            let error = unlock(&mut cluster, accessor, "ann").unwrap_err();
+            assert!(error.message.starts_with("mount_accessor: no auth method"));
+        }
     }
 
     #[test]
@@ -290,21 +303,16 @@ mod tests {
         assert_eq!(in_second_mount, [user(&two, "cid")]);
         assert!(list_locked(&mut cluster, Some("other"), 1).is_empty());
 
-        // Unlocking is case-insensitive, like login, and succeeds for unknown users and mounts.
-        for (accessor, name) in [
-            (&one, "ANN"),
-            (&one, "zed"),
-            (&two, "bob"),
-            (&"x".into(), "ann"),
-        ] {
-            unlock(&mut cluster, accessor, name);
+        // Unlocking is case-insensitive, like login, and succeeds for unknown users.
+        for (accessor, name) in [(&one, "ANN"), (&one, "zed"), (&two, "bob")] {
+            unlock(&mut cluster, accessor, name).unwrap();
         }
         assert!(can_log_in(&mut cluster, "auth/one/login/ann"));
         assert!(!can_log_in(&mut cluster, "auth/one/login/bob"));
         fail_logins(&mut cluster, "auth/one/login/zed", 1);
         // Unlocking also resets a count that is below the threshold.
         fail_logins(&mut cluster, "auth/two/login/ann", LOGIN_FAILURES_MAX - 1);
-        unlock(&mut cluster, &two, "ann");
+        unlock(&mut cluster, &two, "ann").unwrap();
         fail_logins(&mut cluster, "auth/two/login/ann", LOGIN_FAILURES_MAX - 1);
         assert!(can_log_in(&mut cluster, "auth/two/login/ann"));
     }

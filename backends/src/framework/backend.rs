@@ -297,6 +297,9 @@ pub struct Endpoint {
     pub runs_on_standby_if: Option<Condition>,
     /// The maximum size of a request's data. Raise it only if the data is not stored.
     pub data_bytes_max: usize,
+    /// The members of the result that are credentials or keys which no later request returns, so
+    /// that a client can guard them against loss. `*` means every member.
+    pub shown_once: &'static [&'static str],
     /// The handler. It is pure except for randomness, and may run again on a newer state. Its only
     /// outputs are the request's transaction and the reply.
     pub run: EndpointHandler,
@@ -323,9 +326,15 @@ impl Endpoint {
             runs_on_standby: false,
             runs_on_standby_if: None,
             data_bytes_max: SECRET_DATA_BYTES_MAX,
+            shown_once: &[],
             run,
             help,
         }
+    }
+
+    /// Sets [`Self::shown_once`].
+    pub const fn with_shown_once(self, shown_once: &'static [&'static str]) -> Self {
+        Self { shown_once, ..self }
     }
 
     /// Returns whether the endpoint implements a field of this name.

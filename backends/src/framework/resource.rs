@@ -61,6 +61,8 @@ pub struct Resource {
     pub one_way: FieldNames,
     /// The fields whose stored value is kept if a file omits them, because the server chooses it.
     pub computed: FieldNames,
+    /// The fields whose stored value is valid only with that of another field, each with that field.
+    pub depends_on: &'static [(&'static str, &'static str)],
     /// The fields that affect a write, but are not stored.
     pub inputs: FieldNames,
     /// The readable fields that a root rotation changes. They are sent only with the secrets.
@@ -118,6 +120,7 @@ impl Resource {
             fixed: &[],
             one_way: &[],
             computed: &[],
+            depends_on: &[],
             inputs: &[],
             rotated: &[],
             redacted: &[],

@@ -169,7 +169,7 @@ impl TokenEntry {
         self.namespace().contains(namespace) && !self.is_blocked()
     }
 
-    fn is_blocked(&self) -> bool {
+    pub(super) fn is_blocked(&self) -> bool {
         self.is_blocked_by_own_entity() || self.is_blocked_by_ancestor_entity()
     }
 

@@ -63,6 +63,8 @@ pub struct TokenInfo {
     pub identity_policies: PolicySet,
     /// Whether the policies of the token's entity only restrict it.
     pub confined: bool,
+    /// Whether a disabled or deleted entity blocks the token: its own, or one of an ancestor namespace.
+    pub entity_disabled: bool,
     /// The entities of ancestor namespaces that can block the token. Only a scan returns them.
     pub ancestor_entities: Vec<EntityId>,
 }
@@ -101,6 +103,7 @@ impl TokenInfo {
                 .cloned()
                 .unwrap_or_default(),
             confined: record.confined,
+            entity_disabled: entry.is_blocked(),
             ancestor_entities: Vec::new(),
         }
     }

@@ -48,7 +48,8 @@ type AuthServiceClient interface {
 	// listed. Requires `read` on `sys/locked-users`.
 	ListLockedUsers(ctx context.Context, in *ListLockedUsersRequest, opts ...grpc.CallOption) (*ListLockedUsersResponse, error)
 	// Unlocks a user and resets the failure count. Succeeds even if the user does not exist or is not
-	// locked. Requires `update` on `sys/locked-users/<mount_accessor>/unlock/<alias_identifier>`.
+	// locked, but fails with INVALID_ARGUMENT if no auth method of the namespace has the accessor.
+	// Requires `update` on `sys/locked-users/<mount_accessor>/unlock/<alias_identifier>`.
 	UnlockUser(ctx context.Context, in *UnlockUserRequest, opts ...grpc.CallOption) (*UnlockUserResponse, error)
 }
 
@@ -194,7 +195,8 @@ type AuthServiceServer interface {
 	// listed. Requires `read` on `sys/locked-users`.
 	ListLockedUsers(context.Context, *ListLockedUsersRequest) (*ListLockedUsersResponse, error)
 	// Unlocks a user and resets the failure count. Succeeds even if the user does not exist or is not
-	// locked. Requires `update` on `sys/locked-users/<mount_accessor>/unlock/<alias_identifier>`.
+	// locked, but fails with INVALID_ARGUMENT if no auth method of the namespace has the accessor.
+	// Requires `update` on `sys/locked-users/<mount_accessor>/unlock/<alias_identifier>`.
 	UnlockUser(context.Context, *UnlockUserRequest) (*UnlockUserResponse, error)
 	mustEmbedUnimplementedAuthServiceServer()
 }

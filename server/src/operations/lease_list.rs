@@ -357,6 +357,7 @@ fn summary(info: LeaseInfo, namespace: &Namespace) -> v1::LeaseSummary {
         renewable: info.renewable,
         issue_time: Some(timestamp(info.issue_time)),
         expire_time: info.expire_time.map(timestamp),
+        token_expire_time: info.token_expire_time.map(timestamp),
         last_renewal_time: info.last_renewal.map(timestamp),
         ttl: info.ttl.map(duration),
         owner_accessor: accessor(info.owner_accessor),

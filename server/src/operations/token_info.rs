@@ -109,6 +109,7 @@ pub(super) fn info(info: TokenInfo) -> v1::TokenInfo {
         last_renewal_time: info.last_renewal.map(timestamp),
         expire_time: info.expiry.at().map(timestamp),
         ancestor_expire_time: info.ancestor_expiry.map(timestamp),
+        entity_disabled: info.entity_disabled,
         ttl: info.ttl.map(duration),
         creation_ttl: info.creation_ttl.map(duration),
         explicit_max_ttl: info.explicit_max_ttl.map(duration),
@@ -136,6 +137,8 @@ pub(super) fn summary(info: TokenInfo) -> v1::TokenSummary {
         num_uses: num_uses(&info),
         creation_time: Some(timestamp(info.creation_time)),
         expire_time: info.expiry.at().map(timestamp),
+        ancestor_expire_time: info.ancestor_expiry.map(timestamp),
+        entity_disabled: info.entity_disabled,
         ttl: info.ttl.map(duration),
         period: info.period.map(duration),
     }

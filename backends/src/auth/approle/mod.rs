@@ -157,6 +157,7 @@ const ENDPOINTS: &[Endpoint] = &[
             secret_id::issue,
             "Generate a secret ID. It cannot be retrieved again.",
         )
+        .with_shown_once(&["secret_id"])
     },
     Endpoint {
         fields: &CUSTOM_FIELDS,
@@ -166,6 +167,7 @@ const ENDPOINTS: &[Endpoint] = &[
             secret_id::register_custom,
             "Register a custom secret ID.",
         )
+        .with_shown_once(&["secret_id"])
     },
     Endpoint {
         fields: &LOOKUP_FIELDS,
@@ -224,5 +226,6 @@ const ENDPOINTS: &[Endpoint] = &[
             login::log_in,
             "Log in and receive a token.",
         )
+        .with_shown_once(&["client_token"])
     },
 ];

@@ -193,5 +193,6 @@ const ENDPOINTS: &[Endpoint] = &[
             login::log_in,
             "Log in with a signed STS request and receive a token.",
         )
+        .with_shown_once(&["client_token"])
     },
 ];

@@ -150,5 +150,6 @@ const ENDPOINTS: &[Endpoint] = &[
             login::log_in,
             "Log in with the connection's client certificate and receive a token.",
         )
+        .with_shown_once(&["client_token"])
     },
 ];

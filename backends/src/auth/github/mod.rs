@@ -164,6 +164,7 @@ const ENDPOINTS: &[Endpoint] = &[
         fields: &[TOKEN],
         caller: EndpointAuth::Unauthenticated,
         ..Endpoint::new(Verb::Write, "login", log_in, "Log in and receive a token.")
+            .with_shown_once(&["client_token"])
     },
 ];
 

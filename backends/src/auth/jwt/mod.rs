@@ -143,6 +143,7 @@ const ENDPOINTS: &[Endpoint] = &[
             login::log_in,
             "Log in with a JWT and receive a token.",
         )
+        .with_shown_once(&["client_token"])
     },
     Endpoint {
         fields: oidc::AUTH_URL_FIELDS,
@@ -165,6 +166,7 @@ const ENDPOINTS: &[Endpoint] = &[
             "Complete a device login, and receive a token. Fails with authorization_pending or \
              slow_down until the user has approved it.",
         )
+        .with_shown_once(&["client_token"])
     },
     Endpoint {
         fields: oidc::CALLBACK_FIELDS,
@@ -175,6 +177,7 @@ const ENDPOINTS: &[Endpoint] = &[
             oidc::callback,
             "Complete an OIDC login with the provider's response, and receive a token.",
         )
+        .with_shown_once(&["client_token"])
     },
     Endpoint {
         fields: oidc::CALLBACK_FIELDS,

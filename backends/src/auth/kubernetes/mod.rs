@@ -134,6 +134,7 @@ const ENDPOINTS: &[Endpoint] = &[
         fields: &[ROLE, JWT],
         caller: EndpointAuth::Unauthenticated,
         ..Endpoint::new(Verb::Write, "login", log_in, "Log in and receive a token.")
+            .with_shown_once(&["client_token"])
     },
 ];
 

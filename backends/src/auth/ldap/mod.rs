@@ -184,5 +184,6 @@ const ENDPOINTS: &[Endpoint] = &[
             login::log_in,
             "Log in and receive a token.",
         )
+        .with_shown_once(&["client_token"])
     },
 ];

@@ -120,6 +120,7 @@ const ENDPOINTS: &[Endpoint] = &[
             log_in,
             "Log in and receive a token.",
         )
+        .with_shown_once(&["client_token"])
     },
 ];
 

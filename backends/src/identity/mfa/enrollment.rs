@@ -1,5 +1,7 @@
 //! Enrollments: an entity's secret for one MFA method, with its used and wrong codes.
 
+use std::mem;
+
 use tenure_core::{
     identity,
     mount::UseSecrets,
@@ -17,7 +19,10 @@ use super::{
 use crate::{
     backend::{Endpoint, Reply, Verb},
     fields::{Field, FieldKind},
-    identity::fields::{FORCE, parse_id},
+    identity::{
+        alias,
+        fields::{FORCE, parse_id},
+    },
     limits::MFA_LOCK_SECONDS_MAX,
     records::Record,
     request::Request,
@@ -46,6 +51,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
             "Generate a secret for the caller's entity, unless it has one. The secret cannot be \
              retrieved later.",
         )
+        .with_shown_once(&["url", "barcode"])
     },
     Endpoint {
         fields: &[METHOD_ID, ENTITY_ID],
@@ -56,6 +62,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
             "Generate a secret for an entity, unless it has one. The secret cannot be retrieved \
              later.",
         )
+        .with_shown_once(&["url", "barcode"])
     },
     Endpoint {
         fields: &[METHOD_ID, ENTITY_ID],
@@ -231,6 +238,28 @@ fn generate_for_entity(request: &mut Request<'_>) -> Result<Reply, RequestError>
     generate(request, ADMIN_GENERATE, requested_entity(request)?)
 }
 
+/// Returns the account name for an authenticator app: the entity's name or, if that was generated,
+/// the name with which a person logs in.
+fn account_label(request: &Request<'_>, id: EntityId) -> Result<String, RequestError> {
+    let Some(entity) = identity::read(request.context, &id)? else {
+        return Ok(id.to_string());
+    };
+
+    let suffix = entity.name.strip_prefix("entity_");
+    let digits = suffix.and_then(|suffix| suffix.get(..8));
+    if digits.is_some_and(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit())) {
+        for one in &entity.aliases {
+            // An AppRole alias is a role ID, which is part of a credential.
+            let details = alias::summary(request, one)?;
+            if !matches!(details["mount_type"].as_str(), Some("approle" | "token")) {
+                return Ok(one.name.clone());
+            }
+        }
+    }
+
+    Ok(entity.name.clone())
+}
+
 fn generate(
     request: &mut Request<'_>,
     endpoint: &str,
@@ -257,8 +286,13 @@ fn generate(
         });
     }
 
-    let key = method.new_key(entity, request.random);
-    let mut data = key.export(method.qr_size)?;
+    let mut key = method.new_key(entity, request.random);
+    let id = mem::replace(&mut key.account, account_label(request, entity)?);
+    let labelled = key.export(method.qr_size);
+    key.account = id;
+
+    // A long name may not fit in the QR code. The ID always does.
+    let mut data = labelled.or_else(|_| key.export(method.qr_size))?;
     if method.qr_size == 0 {
         data["barcode"] = "".into();
     }

@@ -82,6 +82,7 @@ pub(crate) static VALIDATION: Backend = Backend::new(
             validate,
             "Check the one-time codes for a login, and return its token.",
         )
+        .with_shown_once(&["client_token"])
     }],
 )
 .with_configuration(Configuration::excluding(&["*"]));

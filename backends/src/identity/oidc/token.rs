@@ -30,7 +30,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         "oidc/token/{name}",
         issue,
         "Issue an identity token of a role for the caller's entity.",
-    ),
+    )
+    .with_shown_once(&["token"]),
     Endpoint {
         fields: &[TOKEN, CLIENT_ID],
         runs_on_standby: true,

@@ -71,6 +71,8 @@ const CONFIGURATION: Configuration = Configuration {
     excluded: &["config/rotate-root", "creds/*", "sts/*"],
 };
 
+const SHOWN_ONCE: &[&str] = &["secret_key", "session_token", "security_token"];
+
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(
         Verb::Read,
@@ -139,6 +141,7 @@ const ENDPOINTS: &[Endpoint] = &[
             creds::issue,
             "Generate leased credentials for a role.",
         )
+        .with_shown_once(SHOWN_ONCE)
     },
     Endpoint {
         fields: creds::FIELDS,
@@ -149,6 +152,7 @@ const ENDPOINTS: &[Endpoint] = &[
             "Generate leased credentials for a role, with the parameters in the body \
              instead of the URL.",
         )
+        .with_shown_once(SHOWN_ONCE)
     },
     Endpoint {
         fields: creds::FIELDS,
@@ -158,6 +162,7 @@ const ENDPOINTS: &[Endpoint] = &[
             creds::issue_sts,
             "Generate leased credentials for a role. Equivalent to creds/.",
         )
+        .with_shown_once(SHOWN_ONCE)
     },
     Endpoint {
         fields: creds::FIELDS,
@@ -167,5 +172,6 @@ const ENDPOINTS: &[Endpoint] = &[
             creds::issue_sts,
             "Generate leased credentials for a role. Equivalent to creds/.",
         )
+        .with_shown_once(SHOWN_ONCE)
     },
 ];

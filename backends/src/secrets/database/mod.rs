@@ -189,7 +189,8 @@ const ENDPOINTS: &[Endpoint] = &[
         "creds/{name}",
         create_user,
         "Generate a leased database user for a role.",
-    ),
+    )
+    .with_shown_once(&["password"]),
     Endpoint::new(
         Verb::Write,
         "rotate-root/{name}",

@@ -112,5 +112,6 @@ const ENDPOINTS: &[Endpoint] = &[
             creds::issue,
             "Generate a leased service account token for a role.",
         )
+        .with_shown_once(&["service_account_token"])
     },
 ];

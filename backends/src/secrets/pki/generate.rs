@@ -50,7 +50,7 @@ const fn root(path: &'static str, run: EndpointHandler, help: &'static str) -> E
     Endpoint {
         fields: ROOT_FIELDS,
         unsupported: &[EXTERNAL_KEYS],
-        ..Endpoint::new(Verb::Write, path, run, help)
+        ..Endpoint::new(Verb::Write, path, run, help).with_shown_once(&["private_key"])
     }
 }
 
@@ -69,7 +69,7 @@ const fn intermediate(path: &'static str, help: &'static str) -> Endpoint {
     Endpoint {
         fields: INTERMEDIATE_FIELDS,
         unsupported: UNSUPPORTED_IN_CSR,
-        ..Endpoint::new(Verb::Write, path, generate_csr, help)
+        ..Endpoint::new(Verb::Write, path, generate_csr, help).with_shown_once(&["private_key"])
     }
 }
 

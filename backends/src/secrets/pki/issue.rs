@@ -106,7 +106,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         issue,
         ISSUE_FIELDS,
         "Generate a private key and a certificate.",
-    ),
+    )
+    .with_shown_once(&["private_key"]),
     endpoint(
         "sign/{role}",
         sign,
@@ -131,7 +132,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         issue,
         ISSUE_FIELDS,
         "Like `issue`, with this issuer instead of the role's.",
-    ),
+    )
+    .with_shown_once(&["private_key"]),
     endpoint(
         "issuer/{issuer_ref}/sign/{role}",
         sign,

@@ -62,6 +62,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
             generate,
             "Generate a key. The type `exported` returns it, and `internal` does not.",
         )
+        .with_shown_once(&["private_key"])
     },
     Endpoint::new(
         Verb::Read,

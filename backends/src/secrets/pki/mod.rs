@@ -100,6 +100,7 @@ const CONFIGURATION: Configuration = Configuration {
     resources: &[
         Resource {
             references: &[("issuer_ref", "issuer")],
+            depends_on: &[("key_bits", "key_type")],
             ..Resource::replaced("roles/{role}")
         },
         Resource {

@@ -81,6 +81,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
             issue,
             "Generate a key pair and sign it. The private key is not stored.",
         )
+        .with_shown_once(&["private_key"])
     },
 ];
 

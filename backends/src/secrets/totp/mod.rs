@@ -65,6 +65,7 @@ const ENDPOINTS: &[Endpoint] = &[
             key::write,
             "Generate or import a key, replacing any key with this name.",
         )
+        .with_shown_once(&["url", "barcode"])
     },
     Endpoint::new(Verb::Delete, "keys/{name}", key::delete, "Delete a key."),
     Endpoint::new(

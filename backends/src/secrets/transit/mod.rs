@@ -295,7 +295,8 @@ const ENDPOINTS: &[Endpoint] = &[
         unsupported::ENCRYPT,
         "Generate a data key for the client. If kind is wrapped, only the encrypted key \
          is returned; if it is plaintext, the plaintext key is returned too.",
-    ),
+    )
+    .with_shown_once(&["plaintext", "ciphertext"]),
     crypto_endpoint(
         "sign/{name}",
         sign,

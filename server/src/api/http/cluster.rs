@@ -198,7 +198,8 @@ impl HttpCall for v1::ListVersionsRequest {
 
 impl HttpCall for v1::CreateJoinTokenRequest {
     /// Vault has no such route.
-    const ROUTES: &'static [Route] = &[write("/v1/sys/storage/raft/join-token")];
+    const ROUTES: &'static [Route] =
+        &[write("/v1/sys/storage/raft/join-token").with_shown_once(&["join_token"])];
     const FIELDS: &'static [Field] = &[TTL];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {

@@ -16,6 +16,7 @@ use super::{
 use crate::error::Error;
 
 const SUBMIT: &str = "Submits a key share to generate a root token.";
+const ENCODED_TOKEN: &[&str] = &["encoded_token", "encoded_root_token"];
 
 const OTP: Field = Field::new(
     "otp",
@@ -50,8 +51,8 @@ fn root_fields(status: Option<v1::GenerateRootStatus>) -> Value {
 
 impl HttpCall for v1::StartGenerateRootRequest {
     const ROUTES: &'static [Route] = &[
-        write("/v1/sys/generate-root/attempt"),
-        write("/v1/sys/generate-root-token/attempt"),
+        write("/v1/sys/generate-root/attempt").with_shown_once(&["otp"]),
+        write("/v1/sys/generate-root-token/attempt").with_shown_once(&["otp"]),
     ];
     const FIELDS: &'static [Field] = &[OTP, PGP_KEY];
 
@@ -86,8 +87,12 @@ impl HttpCall for v1::GetGenerateRootRequest {
 
 impl HttpCall for v1::UpdateGenerateRootRequest {
     const ROUTES: &'static [Route] = &[
-        write("/v1/sys/generate-root/update").with_help(SUBMIT),
-        write("/v1/sys/generate-root-token/update").with_help(SUBMIT),
+        write("/v1/sys/generate-root/update")
+            .with_shown_once(ENCODED_TOKEN)
+            .with_help(SUBMIT),
+        write("/v1/sys/generate-root-token/update")
+            .with_shown_once(ENCODED_TOKEN)
+            .with_help(SUBMIT),
     ];
     const FIELDS: &'static [Field] = key_fields::SUBMISSION;
 

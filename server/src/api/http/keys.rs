@@ -51,6 +51,10 @@ macro_rules! shares {
     };
 }
 
+const fn write_returning_shares(pattern: &'static str) -> Route {
+    write(pattern).with_shown_once(&["keys", "keys_base64"])
+}
+
 /// Returns the rekey target that the route selects.
 fn target(input: &Input) -> i32 {
     if input.pattern.contains("recovery") {
@@ -173,7 +177,7 @@ impl HttpCall for v1::GetRekeyRequest {
 }
 
 impl HttpCall for v1::UpdateRekeyRequest {
-    const ROUTES: &'static [Route] = &shares!(write, "update");
+    const ROUTES: &'static [Route] = &shares!(write_returning_shares, "update");
     const FIELDS: &'static [Field] = key_fields::SUBMISSION;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {

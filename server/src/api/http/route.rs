@@ -61,6 +61,8 @@ pub struct Route {
     pub unsupported: &'static [Unsupported],
     /// One line of help. If it is empty, the comment of the gRPC method is used.
     pub help: &'static str,
+    /// See [`tenure_backends::Endpoint::shown_once`].
+    pub shown_once: &'static [&'static str],
 }
 
 impl Route {
@@ -72,6 +74,7 @@ impl Route {
             fields: &[],
             unsupported: &[],
             help: "",
+            shown_once: &[],
         }
     }
 
@@ -91,6 +94,11 @@ impl Route {
     /// Sets [`Self::help`].
     pub const fn with_help(self, help: &'static str) -> Self {
         Self { help, ..self }
+    }
+
+    /// Sets [`Self::shown_once`].
+    pub const fn with_shown_once(self, shown_once: &'static [&'static str]) -> Self {
+        Self { shown_once, ..self }
     }
 }
 

@@ -93,6 +93,13 @@ pub const UNAUTHENTICATED_ROUTES: [(Route, UnauthenticatedHandler); 11] = [
     }),
     (
         write("/v1/sys/init")
+            .with_shown_once(&[
+                "keys",
+                "keys_base64",
+                "recovery_keys",
+                "recovery_keys_base64",
+                "root_token",
+            ])
             .with_fields(init::ALL)
             .with_help("Initializes a new cluster."),
         |services, _, input| Box::pin(init(services, input)),

@@ -26,9 +26,13 @@ const CREATE_WITH_ROLE: &str = "/v1/auth/token/create/{role}";
 
 impl HttpCall for v1::CreateTokenRequest {
     const ROUTES: &'static [Route] = &[
-        write("/v1/auth/token/create"),
-        write(CREATE_ORPHAN).with_help("Creates a token without a parent."),
-        write(CREATE_WITH_ROLE).with_help("Creates a token with the settings of a role."),
+        write("/v1/auth/token/create").with_shown_once(&["client_token"]),
+        write(CREATE_ORPHAN)
+            .with_shown_once(&["client_token"])
+            .with_help("Creates a token without a parent."),
+        write(CREATE_WITH_ROLE)
+            .with_shown_once(&["client_token"])
+            .with_help("Creates a token with the settings of a role."),
     ];
     const FIELDS: &'static [Field] = create::ALL;
     const UNSUPPORTED: &'static [Unsupported] = unsupported::CREATE_TOKEN;

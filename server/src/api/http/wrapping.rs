@@ -44,7 +44,7 @@ pub fn render(response: ResponseToRender<'_>) -> Result<Option<RenderedResponse>
 }
 
 impl HttpCall for v1::WrapRequest {
-    const ROUTES: &'static [Route] = &[write("/v1/sys/wrapping/wrap")];
+    const ROUTES: &'static [Route] = &[write("/v1/sys/wrapping/wrap").with_shown_once(&["token"])];
     const FIELDS: &'static [Field] = &[Field::others("Data to wrap.").secret()];
     const TAKES_BYTES: bool = true;
 
@@ -60,7 +60,7 @@ impl HttpCall for v1::WrapRequest {
 }
 
 impl HttpCall for v1::UnwrapRequest {
-    const ROUTES: &'static [Route] = &[write("/v1/sys/wrapping/unwrap")];
+    const ROUTES: &'static [Route] = &[write("/v1/sys/wrapping/unwrap").with_shown_once(&["*"])];
     const FIELDS: &'static [Field] = &[TOKEN];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -99,7 +99,8 @@ impl HttpCall for v1::LookupWrappingRequest {
 }
 
 impl HttpCall for v1::RewrapRequest {
-    const ROUTES: &'static [Route] = &[write("/v1/sys/wrapping/rewrap")];
+    const ROUTES: &'static [Route] =
+        &[write("/v1/sys/wrapping/rewrap").with_shown_once(&["token"])];
     const FIELDS: &'static [Field] = &[TOKEN];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {

@@ -168,7 +168,7 @@ fn a_merge_moves_a_secret_with_its_used_codes_and_rejects_a_conflict() {
 #[test]
 fn a_user_enrolls_only_their_own_entity() {
     let mut f = Fixture::unenforced();
-    let bob = f.add_user("bob");
+    f.add_user("bob");
     let path = format!("{METHODS}/generate");
     f.cluster.write_policy(
         "default",
@@ -185,9 +185,20 @@ fn a_user_enrolls_only_their_own_entity() {
 
     assert!(for_ann.is_err());
     let secret = reply_json(reply.unwrap());
-    assert!(text(&secret["url"]).starts_with(&format!("otpauth://totp/Shop:{bob}?")));
+    // The only alias is a role ID, so the label is the generated name.
+    assert!(text(&secret["url"]).starts_with("otpauth://totp/Shop:entity_"));
     assert!(text(&secret["barcode"]).starts_with("iVBOR"));
     assert_rejected(&mut f, &path, json!({"method_id": "app"}), "no entity");
+}
+
+#[test]
+fn a_secret_is_labelled_with_its_entity_name() {
+    let mut f = Fixture::unenforced();
+    let entity = f.write("identity/entity", json!({"name": "Ines K"}));
+    let request = json!({"method_id": "app", "entity_id": entity["id"]});
+    let secret = f.write(&format!("{METHODS}/admin-generate"), request);
+
+    assert!(text(&secret["url"]).starts_with("otpauth://totp/Shop:Ines%20K?"));
 }
 
 #[test]

@@ -51,6 +51,24 @@ fn digits_are_kept() {
 }
 
 #[test]
+fn cas_created_time_detects_a_replaced_secret() {
+    let mut cluster = kv2_cluster(3);
+    let write = |cluster: &mut TestCluster, cas: u64, time: &serde_json::Value| {
+        let options = json!({"cas": cas, "cas_created_time": time});
+        cluster.write("kv/data/a", json!({"data": {}, "options": options}))
+    };
+    let original = write(&mut cluster, 0, &json!("")).unwrap()["created_time"].take();
+
+    cluster.delete("kv/metadata/a").unwrap();
+    assert_eq!(reason(write(&mut cluster, 0, &original)), "CAS_MISMATCH");
+
+    cluster.advance_seconds(1);
+    let replacement = write(&mut cluster, 0, &json!(null)).unwrap()["created_time"].take();
+    assert_eq!(reason(write(&mut cluster, 1, &original)), "CAS_MISMATCH");
+    write(&mut cluster, 1, &replacement).unwrap();
+}
+
+#[test]
 fn cas_and_cas_required() {
     let mut cluster = kv2_cluster(3);
     let write = |cluster: &mut TestCluster, cas: u64| {

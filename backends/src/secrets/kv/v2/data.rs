@@ -27,6 +27,12 @@ use crate::{
 /// version.
 const CAS: Field = Field::new("cas", FieldKind::Number, "");
 
+/// The `cas_created_time` option: the `created_time` that the current version must have. Unlike a
+/// version number, it tells a secret from one that replaced it.
+const CAS_CREATED_TIME: Field = Field::new("cas_created_time", FieldKind::Text, "");
+
+const KNOWN_OPTIONS: &[Field] = &[CAS, CAS_CREATED_TIME];
+
 /// The `cas` option does not match the current version.
 const CAS_MISMATCH_ERROR: RequestError = RequestError::new(
     ErrorKind::FailedPrecondition,
@@ -126,6 +132,7 @@ fn add_version(
         }
         _ => {}
     }
+    check_created_time(request, &secret)?;
 
     if secret.is_new() {
         secret_path(request).add(view, &mut request.txn, request.random)?;
@@ -172,8 +179,8 @@ fn check_options(request: &Request<'_>) -> Result<Option<String>, RequestError> 
     let options = request.object(&OPTIONS)?.and_then(json::inner_object);
     let unused = options.iter().flatten();
     let unused = unused.map(|(name, value)| (&**name, *value));
-    let unused = unused.filter(|(name, _)| *name != CAS.name);
-    reject_unknown("option", &[CAS], &[], unused.clone())?;
+    let unused = unused.filter(|(name, _)| !KNOWN_OPTIONS.iter().any(|known| known.name == *name));
+    reject_unknown("option", KNOWN_OPTIONS, &[], unused.clone())?;
 
     let names: Vec<_> = unused.map(|(name, _)| name).collect();
     Ok(unsupported::warning("options", &names))
@@ -206,6 +213,20 @@ fn cas(request: &Request<'_>) -> Result<Option<u64>, RequestError> {
         return Err(CAS_MISMATCH_ERROR);
     }
     cas.map(|cas| CAS.number(cas)).transpose()
+}
+
+fn check_created_time(request: &Request<'_>, secret: &VersionedSecret) -> Result<(), RequestError> {
+    let options = request.object(&OPTIONS)?.and_then(json::inner_object);
+    let given = options.and_then(|options| options.get(CAS_CREATED_TIME.name).copied());
+    let Some(given) = given.filter(|given| !matches!(*given, "null" | "\"\"")) else {
+        return Ok(());
+    };
+
+    let expected = CAS_CREATED_TIME.text(given)?;
+    match secret.version(0) {
+        Some(current) if json::time(current.created) == expected => Ok(()),
+        _ => Err(CAS_MISMATCH_ERROR),
+    }
 }
 
 /// Returns the time after which a new version is deleted: the shorter of the secret's and the

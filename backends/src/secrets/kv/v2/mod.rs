@@ -236,7 +236,8 @@ const OPTIONS: Field = Field::new(
     "options",
     Object,
     "Write options. If \"cas\" is set, the write succeeds only if it equals the current \
-     version; 0 requires that the secret has no version yet.",
+     version; 0 requires that the secret has no version yet. If \"cas_created_time\" is set, \
+     the current version must also have exactly this created_time.",
 );
 const DEPTH: Field = Field::new(
     "depth",

@@ -31,6 +31,8 @@ struct EndpointDescription {
     supports_create: bool,
     /// The stored object, if this is a write whose result a read of the path returns.
     resource: Option<Resource>,
+    /// The members of the result that no later request returns.
+    shown_once: &'static [&'static str],
 }
 
 impl From<&Endpoint> for EndpointDescription {
@@ -55,6 +57,7 @@ impl From<&Endpoint> for EndpointDescription {
             requires_sudo: endpoint.caller == EndpointAuth::Sudo,
             supports_create: endpoint.exists.is_some(),
             resource: None,
+            shown_once: endpoint.shown_once,
         }
     }
 }

@@ -188,6 +188,9 @@ impl Document {
         if !endpoint.requires_token {
             operation["security"] = json!([]);
         }
+        if !endpoint.shown_once.is_empty() {
+            operation["x-tenure-shown-once"] = json!(endpoint.shown_once);
+        }
 
         let path = format!("/{}", pattern.replace("...}", "}"));
         let item = self.paths.entry(path).or_insert_with(|| path_item(pattern));

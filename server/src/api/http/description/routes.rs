@@ -53,6 +53,7 @@ fn describe(pool: &DescriptorPool, entry: &'static RouteEntry) -> EndpointDescri
         requires_sudo: false,
         supports_create: false,
         resource: resource.copied(),
+        shown_once: entry.route.shown_once,
     }
 }
 

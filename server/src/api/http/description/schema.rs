@@ -91,6 +91,7 @@ pub(super) fn object_description(resource: &Resource) -> Value {
         ("references", map(resource.references)),
         ("inputs", json!(resource.inputs)),
         ("fixed", json!(resource.fixed)),
+        ("dependsOn", map(resource.depends_on)),
         ("replaces", json!(resource.is_replaced.then_some(true))),
         ("nested", json!(resource.nested)),
         ("renamed", map(resource.renamed)),

@@ -88,6 +88,51 @@ fn forms_learn_how_to_take_each_value() {
     assert!(has("ssh") && has("kv-v2") && !has("cubbyhole"));
 }
 
+/// A new action fails this test until its author has decided whether its result is shown only once.
+#[test]
+fn every_action_is_declared_as_shown_once_or_listed_as_repeatable() {
+    let mounts = Vec::from_iter(ALL.iter().map(|backend| (backend.name, *backend)));
+    let document = document(&mounts, true);
+
+    let mut undeclared = BTreeSet::new();
+    for item in document["paths"].as_object().unwrap().values() {
+        let content = &item["post"]["requestBody"]["content"]["application/json"];
+        let reference = content["schema"]["$ref"].as_str();
+        let body = reference.and_then(|reference| document.pointer(&reference[1..]));
+        if body.is_some_and(|body| body["x-tenure-object"].is_object()) {
+            continue;
+        }
+
+        for operation in [&item["get"], &item["post"]] {
+            let id = operation["operationId"].as_str();
+            let is_declared = operation["x-tenure-shown-once"].is_array();
+            undeclared.extend(id.filter(|id| !is_declared && !id.starts_with("list-")));
+        }
+    }
+
+    let lines = include_str!("repeatable.txt").lines();
+    let listed = BTreeSet::from_iter(lines.filter(|line| !line.starts_with('#')));
+    let mismatches = Vec::from_iter(undeclared.symmetric_difference(&listed));
+    assert!(
+        mismatches.is_empty(),
+        "each action needs either with_shown_once or a line in repeatable.txt: {mismatches:?}"
+    );
+}
+
+#[test]
+fn results_that_are_shown_once_name_their_members() {
+    let document = document(&[("totp", backend("totp", None))], false);
+    let members =
+        |path: &str, method: &str| &document["paths"][path][method]["x-tenure-shown-once"];
+
+    assert_eq!(*members("/sys/wrapping/unwrap", "post"), json!(["*"]));
+    assert_eq!(
+        *members("/totp/keys/{name}", "post"),
+        json!(["url", "barcode"])
+    );
+    assert!(members("/totp/keys/{name}", "get").is_null());
+}
+
 /// OpenAPI requires a default to be valid under its schema, and names to be unique.
 #[test]
 fn declarations_are_valid() {
