@@ -139,3 +139,29 @@ test("policies: saving asks before users lock themselves out", {}, async (t) => 
   await gone(page.getByRole("dialog"));
   assert.doesNotMatch(await stored(t, "own"), /update/);
 });
+
+test("policies: a new policy keeps its test paths when it is saved", {}, async (t) => {
+  const page = await t.admin("policies?view=new");
+  await field(page, "Name").fill("Tested");
+  await field(page, "Paths").fill("secret/data/team/database");
+  await save(page);
+  await page.getByRole("heading", { name: "tested", level: 1 }).waitFor();
+  await see(page, "Decided by secret/data/team/* in tested.");
+});
+
+test("policies: deleting needs no read, and the Tokens button no list of accessors", {}, async (t) => {
+  await t.cluster.write("sys/policies/acl/unreadable", { policy: RULES });
+  const policy = `
+    path "sys/policies/acl/unreadable" { capabilities = ["delete"] }
+    path "sys/policies/acl/issuer" { capabilities = ["read"] }
+    path "auth/token/create" { capabilities = ["update"] }`;
+  const page = await t.signIn(await t.cluster.tokenWith("issuer", policy), "policies/unreadable");
+  await control(page, "Delete").click();
+  await control(page.getByRole("dialog"), "Delete").click();
+  await see(page, "Deleted unreadable");
+  await assert.rejects(stored(t, "unreadable"));
+
+  await page.goto(`${t.cluster.nodes[0].url}/ui/policies/issuer`);
+  await control(page.getByRole("main"), "Tokens").click();
+  await page.waitForURL(/tokens\?policy=issuer/);
+});

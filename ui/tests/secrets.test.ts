@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import type { Page, Route } from "playwright-core";
+import type { Route } from "playwright-core";
 import {
   clipboard,
   commandIn,
@@ -13,28 +13,9 @@ import {
   see,
   setHidden,
 } from "./harness/browser";
-import { type Context, test } from "./harness/runner";
+import { test } from "./harness/runner";
+import { confirm, editValue, get, live, put, save } from "./harness/secrets";
 import { until } from "./harness/servers";
-
-const encode = (path: string) => path.split("/").map(encodeURIComponent).join("/");
-const put = (t: Context, name: string, data: object) => t.cluster.write(`secret/data/${encode(name)}`, { data });
-const get = async (t: Context, name: string) => (await t.cluster.read(`secret/data/${encode(name)}`)).data;
-const live = (page: Page) => page.locator(".watch.live").waitFor();
-const confirm = async (page: Page, action: string) => {
-  await control(page.getByRole("dialog"), action).click();
-  await gone(page.getByRole("dialog"));
-};
-
-async function editValue(page: Page, key: string, edit: (text: string) => string): Promise<void> {
-  await control(page, `Reveal and edit ${key}`).click();
-  const value = field(page, `Value of ${key}`);
-  await value.fill(edit(await value.inputValue()));
-}
-
-async function save(page: Page): Promise<void> {
-  await control(page, "Review changes").click();
-  await confirm(page, "Save");
-}
 
 test("secrets: a team member starts from the team's folder, and is offered no changes", { quick: true }, async (t) => {
   await put(t, "team/deploy/eu/signing-key", { key: "k" });
@@ -466,4 +447,89 @@ test("secrets: a metadata edit is merged with another person's, also with only p
   await confirm(page, "Save");
   const stored = await t.cluster.read("secret/metadata/labeled");
   assert.deepEqual([stored.max_versions, stored.custom_metadata], [3, { team: "b" }]);
+});
+
+test("secrets: a stored field cannot lose its key", {}, async (t) => {
+  await put(t, "keyed", { a: "1" });
+  const page = await t.admin("secrets/secret/keyed?tab=edit");
+  await field(page, "Key 1").fill("");
+  await see(page, "Enter a key.");
+  assert(await control(page, "Review changes").isDisabled());
+});
+
+test("secrets: a rollback names the versions that it removes", {}, async (t) => {
+  await t.cluster.write("sys/mounts/limited", { type: "kv-v2" });
+  for (let version = 1; version <= 10; version++) await t.cluster.write("limited/data/app", { data: { version } });
+  const versions = async () =>
+    Object.keys((await t.cluster.read<{ versions: object }>("limited/metadata/app")).versions);
+  const page = await t.admin("secrets/limited/app?tab=history");
+  await control(page, "Roll back to version 9").click();
+  await see(page, "permanently removes version 1, because the secret keeps 10 versions");
+  await t.inspect(page, "secret-rollback");
+  await confirm(page, "Roll back");
+  assert.equal((await versions())[0], "2");
+
+  await t.cluster.write("limited/config", { max_versions: 3 });
+  await t.cluster.write("limited/metadata/app", { max_versions: 2 });
+  const policy = 'path "limited/+/app" { capabilities = ["read", "update"] }';
+  const writer = await t.signIn(await t.cluster.tokenWith("roller", policy), "secrets/limited/app?tab=history");
+  await control(writer, "Roll back to version 10").click();
+  await see(writer, "may permanently remove versions 2 to 10");
+
+  await control(page, "Roll back to version 10").click();
+  await see(page, "permanently removes versions 2 to 9");
+  await confirm(page, "Roll back");
+  assert.deepEqual(await versions(), ["10", "11", "12"]);
+});
+
+test("secrets: a token that can only delete has its buttons, and is promised no undelete", {}, async (t) => {
+  await put(t, "doomed", { a: "b" });
+  const policy = `
+    path "secret/data/doomed" { capabilities = ["delete"] }
+    path "secret/metadata/doomed" { capabilities = ["delete"] }`;
+  const page = await t.signIn(await t.cluster.tokenWith("deleter", policy), "secrets/secret/doomed");
+  await control(page, "Delete").click();
+  await see(page.getByRole("dialog"), "Your token cannot undelete it.");
+  await t.inspect(page, "secret-blind-delete");
+  await confirm(page, "Delete");
+  await assert.rejects(get(t, "doomed"), /404/);
+
+  await control(page, "Delete with all versions").click();
+  await field(page, "Type delete to confirm").fill("delete");
+  await confirm(page, "Delete permanently");
+  await assert.rejects(t.cluster.read("secret/metadata/doomed"), /404/);
+});
+
+test("secrets: a search follows changes, marks deleted secrets and finds a full path", {}, async (t) => {
+  await put(t, "sought/eu/key-one", { a: "b" });
+  const page = await t.admin("secrets/secret/sought/");
+  const deletedRow = page.getByRole("row").filter({ hasText: "key-one" }).getByText("Deleted");
+  await live(page);
+  await page.getByRole("searchbox").fill("key");
+  await control(page, "eu/key-one").waitFor();
+  await put(t, "sought/eu/key-two", { a: "b" });
+  await control(page, "eu/key-two").waitFor();
+  await t.cluster.send("DELETE", "secret/data/sought/eu/key-one");
+  await deletedRow.waitFor();
+  await t.inspect(page, "secret-search");
+
+  await page.getByRole("searchbox").fill("secret/sought/eu/key-two");
+  await see(page, "1 of 2 secrets");
+  await control(page, "Secrets").first().click();
+  await field(page, "Search all secret names").fill("secret/data/sought/eu/key-one");
+  await deletedRow.waitFor();
+});
+
+test("secrets: two deleted secrets are not identical, and a comparison goes with its input", {}, async (t) => {
+  for (const side of ["left", "right"]) {
+    await put(t, `erased-${side}/app`, { side });
+    await t.cluster.send("DELETE", `secret/data/erased-${side}/app`);
+  }
+  const page = await t.admin("compare?left=secret/erased-left/&right=secret/erased-right/");
+  await see(page, "1 secret · 1 both deleted");
+  await control(page, "app").click();
+  await see(page.getByRole("dialog"), "deleted or missing in both folders");
+  await control(page, "Close").click();
+  await field(page, "Right folder").fill("secret/other/");
+  await gone(control(page, "app"));
 });

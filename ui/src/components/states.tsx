@@ -120,8 +120,9 @@ const WATCH_LABELS = {
   failed: "Not live",
 };
 
-/** Shows whether a view follows changes. */
-export function LiveBadge({ watch }: { watch: WatchState }) {
+/** Shows whether a view follows changes. `error` is that of the load which a change starts. */
+export function LiveBadge({ watch: stream, error }: { watch: WatchState; error?: ApiError }) {
+  const watch: WatchState = error && stream.status === "live" ? { status: "failed", error } : stream;
   return (
     <span class={`watch ${watch.status}`} title={watch.error?.message}>
       {WATCH_LABELS[watch.status]}

@@ -8,8 +8,8 @@ import { backoffMilliseconds, sleep } from "./async";
 import { switchingTo } from "./router";
 import { Store } from "./store";
 
-/** `held` is set while no form has the draft open. */
-const drafts = new Map<string, { value: unknown; held: boolean }>();
+/** `held` is set after a seal or the end of the session has closed the form, and `handedOver` until it first opens. */
+const drafts = new Map<string, { value: unknown; held: boolean; handedOver?: boolean }>();
 /** The entity that wrote the drafts. Empty if it is unknown, or the token has none. */
 let author = "";
 
@@ -53,13 +53,21 @@ tokenInfo.subscribe(() => {
 });
 addEventListener("beforeunload", (event) => hasHeldDrafts.value && event.preventDefault());
 
+/** Gives input to the form with this key, which the caller opens next. */
+export function handOver(key: string, value: unknown): void {
+  drafts.set(key, { value, held: false, handedOver: true });
+}
+
 /** Like `useState`, for input that must outlast a seal or the session. `key` names the form and its object. */
 export function useDraft<T>(key: string, initial: () => T): [T, (value: T) => void] {
-  const [value, setValue] = useState(() => (drafts.get(key)?.held ? (drafts.get(key)?.value as T) : initial()));
+  const [value, setValue] = useState(() => {
+    const waiting = drafts.get(key);
+    return waiting?.held || waiting?.handedOver ? (waiting.value as T) : initial();
+  });
   const owner = useRef(session.value);
   useLayoutEffect(() => {
     const restored = drafts.get(key);
-    if (restored) restored.held = false;
+    if (restored) drafts.set(key, { value: restored.value, held: false });
     publish();
     return () => {
       const draft = drafts.get(key);

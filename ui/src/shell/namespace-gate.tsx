@@ -8,9 +8,11 @@ import { refreshToken } from "../api/token";
 import { Button } from "../components/controls";
 import { Page } from "../components/page";
 import { Empty, ErrorState, Loading, Notice } from "../components/states";
+import { hasUnsaved } from "../lib/guard";
 import { useInterval, useLoad, useThrottled } from "../lib/hooks";
 import { namespaceLabel, pageNamespace, ROOT } from "../lib/namespace";
 import { hrefIn } from "../lib/router";
+import { useStore } from "../lib/store";
 
 const POLL_MILLISECONDS = 30_000;
 const RECHECK_MILLISECONDS = 2000;
@@ -49,9 +51,9 @@ function CheckedScreen({ children }: { children: ComponentChildren }): Component
   useInterval(reload, POLL_MILLISECONDS);
   useEffect(() => namespaceFailures.subscribe(recheck), []);
 
-  // A failed check must not close the screen, which may show a secret that cannot be read again.
+  // A check must not close a screen that may show unsaved input, or a secret that cannot be read again.
   const lastStatus = useRef(data);
-  const status = data ?? lastStatus.current;
+  const status = (useStore(hasUnsaved) ? undefined : data) ?? lastStatus.current;
   lastStatus.current = status;
 
   if (!status) return error ? <ErrorState error={error} retry={reload} /> : <Loading />;
@@ -60,7 +62,8 @@ function CheckedScreen({ children }: { children: ComponentChildren }): Component
   // The key discards the data that was loaded before a deletion.
   return (
     <Fragment key={status}>
-      {status === "deleting" && (
+      {data === "inaccessible" && <Notice tone="danger">{describeInaccessible(pageNamespace)}</Notice>}
+      {(data ?? status) === "deleting" && (
         <Notice tone="warning">
           The namespace {namespaceLabel(pageNamespace)} is being deleted, and serves no secrets or logins. You can still
           list and revoke its leases.

@@ -44,7 +44,7 @@ function Choice({ namespace, link }: { namespace: string; link: string }): Compo
 function SwitchDialog({ onClose }: { onClose: () => void }): ComponentChildren {
   const { section } = useRoute();
   const [text, setText] = useState("");
-  const action = useAction();
+  const action = useAction([text]);
 
   const deepest = parseNamespace(text.slice(0, text.lastIndexOf("/") + 1)) || pageNamespace;
   const choices = useLoad((signal) => loadChoices(deepest, signal), [deepest]).data;

@@ -197,3 +197,11 @@ export function scrollFrameMilliseconds(page: Page): Promise<number> {
       return durations.sort((a, b) => a - b)[113] ?? NaN;
     });
 }
+
+/** Waits until `text` is on the screen, without scrolling to it. */
+export async function seeInViewport(page: Page, text: string): Promise<void> {
+  await until(`"${text}" is in the viewport`, async () => {
+    const box = await page.getByText(text).last().boundingBox();
+    return box && box.y >= 0 && box.y + box.height <= DESKTOP.height;
+  });
+}

@@ -37,6 +37,7 @@ export function CreateNamespace({ onClose }: { onClose: () => void }): Component
       title={`New namespace in ${namespaceLabel(pageNamespace)}`}
       action="Create namespace"
       command={cli("namespace create", { "custom-metadata": entries }, name.trim() || "NAME")}
+      unsaved={name !== "" || metadata.flat().some(Boolean)}
       run={() => create(name, metadata)}
       onClose={onClose}
     >

@@ -12,15 +12,18 @@ import { Async, Empty, ErrorNotice, Notice } from "../../components/states";
 import { toast } from "../../components/toast";
 import type { PolicyDiagnostic } from "../../gen/tenure/v1/policy_pb";
 import { cli } from "../../lib/command";
-import { useDraft } from "../../lib/drafts";
+import { handOver, useDraft } from "../../lib/drafts";
+import { useUnsavedWarning } from "../../lib/guard";
 import { useAction, useLoad } from "../../lib/hooks";
 import { sameJson } from "../../lib/merge";
-import { href, navigate, useUnsavedWarning } from "../../lib/router";
+import { href, navigate } from "../../lib/router";
 import { SLASHES_LIFTED, WILDCARDS_LIFTED } from "../generated/restrictions";
+import { CREATE_PATH as TOKEN_CREATE_PATH } from "../tokens/create";
 import { LIST_PATH as TOKEN_LIST_PATH } from "../tokens/model";
+import { DeletePolicy } from "./delete";
 import { type Draft, FIXED_POLICIES, hasSameContent, policies, policyPath, readPolicy } from "./model";
 import { selectLine, Source } from "./source";
-import { DraftTester } from "./tester";
+import { DraftTester, NO_TESTS } from "./tester";
 import { useLoadWhileTyping } from "./typing";
 
 const CRUMBS = [["Policies", href("policies")]] as const;
@@ -53,13 +56,14 @@ interface Conflict {
 }
 
 /** Policies have no check-and-set, so the stored text is compared just before it is replaced. */
-async function findConflict(name: string, saved: Draft | undefined): Promise<Conflict | undefined> {
-  const stored = await orElse(orElse(readPolicy(name), undefined, "not-found"), null, "denied");
+async function findConflict(draft: Draft, saved: Draft | undefined): Promise<Conflict | undefined> {
+  const stored = await orElse(orElse(readPolicy(draft.name), undefined, "not-found"), null, "denied");
   if (stored === null)
     return { message: "Your token may not read this policy, so saving may replace one that exists." };
   if (!stored)
     return saved && { message: "Someone deleted this policy after you opened it. Saving restores its grants." };
-  if (saved && hasSameContent(stored, saved)) return undefined;
+  // An earlier save can have been applied although its response was lost.
+  if (hasSameContent(stored, draft) || (saved && hasSameContent(stored, saved))) return undefined;
   return {
     message: saved ? "Someone changed this policy after you opened it." : "A policy with this name exists.",
     policy: stored.policy,
@@ -88,7 +92,7 @@ interface Risks {
 /** Saves the policy, unless that has other risks than the `accepted` ones. Returns those risks. */
 async function savePolicy(draft: Draft, saved: Draft | undefined, accepted?: Risks): Promise<Risks | undefined> {
   const lifted = TEMPLATE_OPTIONS.filter(({ key }) => saved && !saved[key] && draft[key]);
-  const risks = { lifted, locksOut: await mayLockOut(draft, saved), conflict: await findConflict(draft.name, saved) };
+  const risks = { lifted, locksOut: await mayLockOut(draft, saved), conflict: await findConflict(draft, saved) };
   if ((risks.conflict || risks.locksOut || lifted.length > 0) && !sameJson(risks, accepted)) return risks;
   await policies.writePolicy(draft);
   toast(`Saved ${draft.name}.`);
@@ -154,23 +158,26 @@ function PolicyChanges({ saved, draft }: { saved: Draft; draft: Draft }) {
   return <Changes title="Your changes" changes={changes.filter(({ before, after }) => before !== after)} />;
 }
 
-function Editor({ stored, onSaved }: { stored?: Draft; onSaved?: (draft: Draft) => void }) {
+const draftKey = (name = "") => `policy ${name}`;
+const testsKey = (name = "") => `tests of policy ${name}`;
+
+function Editor({ stored }: { stored?: Draft }) {
   // A restored draft keeps the text that it started from, so that a change in the meantime is a conflict.
-  const [{ saved, draft }, setState] = useDraft(`policy ${stored?.name ?? ""}`, () => ({
+  const [{ saved, draft }, setState] = useDraft(draftKey(stored?.name), () => ({
     saved: stored,
     draft: stored ?? NEW_POLICY,
   }));
   const setDraft = (changed: Draft) => setState({ saved, draft: changed });
-  const [deleting, setDeleting] = useState(false);
+  const [tests, setTests] = useDraft(testsKey(stored?.name), () => NO_TESTS);
   const [risks, setRisks] = useState<Risks>();
-  const saving = useAction();
+  const saving = useAction([draft.name]);
   const [textarea, statusId] = [useRef<HTMLTextAreaElement>(null), useId()];
   const path = policyPath(saved?.name ?? "");
-  const can = useCan([path, TOKEN_LIST_PATH]);
+  const can = useCan([path, TOKEN_LIST_PATH, TOKEN_CREATE_PATH]);
   const fixed = FIXED_POLICIES.includes(saved?.name ?? "");
   const editable = !saved || (!fixed && can(path, "update"));
   const dirty = !hasSameContent(draft, saved ?? NEW_POLICY);
-  useUnsavedWarning(dirty);
+  useUnsavedWarning(dirty || (!saved && draft.name !== ""));
   // The server rejects a draft with no name, or with the name of a fixed policy.
   const named = { ...draft, name: (!fixed && draft.name.trim()) || "draft" };
   const check = useLoadWhileTyping((signal) => policies.checkPolicy(named, { signal }), [draft]);
@@ -181,18 +188,20 @@ function Editor({ stored, onSaved }: { stored?: Draft; onSaved?: (draft: Draft) 
   ];
   const select = (line: number, column?: number) => selectLine(textarea.current, line, column);
   // The user can keep typing during a save.
-  const typed = useRef(draft);
-  typed.current = draft;
+  const typed = useRef({ draft, tests });
+  typed.current = { draft, tests };
+  const openCreated = () => {
+    const name = named.name.toLowerCase();
+    if (!hasSameContent(typed.current.draft, named))
+      handOver(draftKey(name), { saved: { ...named, name }, draft: { ...typed.current.draft, name } });
+    handOver(testsKey(name), typed.current.tests);
+    navigate(href("policies", name), { replace: true });
+  };
   const save = async () => {
     const found = await savePolicy(named, saved, risks);
-    if (!found) return onSaved ? onSaved(named) : setState({ saved: named, draft: typed.current });
+    if (!found) return saved ? setState({ saved: named, draft: typed.current.draft }) : openCreated();
     setRisks(found);
     if (risks) throw new ApiError("invalid", "The policy has changed again. Nothing was saved.");
-  };
-  const deletePolicy = async () => {
-    await policies.deletePolicy({ name: draft.name });
-    toast(`Deleted ${draft.name}.`);
-    navigate(href("policies"));
   };
   return (
     <Page
@@ -207,14 +216,10 @@ function Editor({ stored, onSaved }: { stored?: Draft; onSaved?: (draft: Draft) 
       ]}
       actions={
         <>
-          {saved && can(TOKEN_LIST_PATH, "sudo") && (
+          {saved && (can(TOKEN_LIST_PATH, "sudo") || can(TOKEN_CREATE_PATH, "update")) && (
             <Button href={href("tokens", "", { policy: saved.name })}>Tokens</Button>
           )}
-          {saved && !fixed && saved.name !== "default" && can(path, "delete") && (
-            <Button icon="trash" onClick={() => setDeleting(true)}>
-              Delete
-            </Button>
-          )}
+          {saved && <DeletePolicy name={saved.name} />}
           {editable && (
             <Button
               variant="primary"
@@ -269,34 +274,29 @@ function Editor({ stored, onSaved }: { stored?: Draft; onSaved?: (draft: Draft) 
           )}
           {saved && <PolicyChanges saved={saved} draft={draft} />}
         </div>
-        <DraftTester draft={named} editable={editable} saved={fixed ? undefined : saved} onSelectLine={select} />
+        <DraftTester
+          form={tests}
+          setForm={setTests}
+          draft={named}
+          editable={editable}
+          saved={fixed ? undefined : saved}
+          onSelectLine={select}
+        />
       </div>
       {risks && <RiskDialog draft={named} risks={risks} run={save} onClose={() => setRisks(undefined)} />}
-      {deleting && (
-        <ConfirmDialog
-          title={`Delete ${draft.name}?`}
-          action="Delete"
-          danger
-          command={cli("policy delete", {}, draft.name)}
-          run={deletePolicy}
-          onClose={() => setDeleting(false)}
-        >
-          <p>Tokens that have this policy lose its grants at once. Its deny rules also stop applying.</p>
-        </ConfirmDialog>
-      )}
     </Page>
   );
 }
 
 export function NewPolicy() {
-  return <Editor onSaved={({ name }) => navigate(href("policies", name.toLowerCase()), { replace: true })} />;
+  return <Editor />;
 }
 
 export function EditPolicy({ name }: { name: string }) {
   const state = useLoad((signal) => readPolicy(name, signal), [name]);
   if (state.data && state.data.name !== "root") return <Editor stored={state.data} />;
   return (
-    <Page title={name} crumbs={CRUMBS}>
+    <Page title={name} crumbs={CRUMBS} actions={state.error?.kind === "denied" && <DeletePolicy name={name} unread />}>
       <Async state={state}>
         {() => (
           <Empty icon="policy" title="The root policy allows everything">

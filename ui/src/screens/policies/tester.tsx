@@ -1,5 +1,4 @@
 // Tests paths against the text in the editor, whether or not it is saved.
-import { useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
 import { SelectField, TextField } from "../../components/controls";
 import { Card } from "../../components/page";
@@ -12,19 +11,24 @@ import { useLoadWhileTyping } from "./typing";
 
 const ACCESSOR_PATH = "sys/capabilities-accessor";
 
+export const NO_TESTS = { paths: "", mode: "alone", others: "default", accessor: "" };
+
 export function DraftTester({
+  form,
+  setForm,
   draft,
   editable,
   saved,
   onSelectLine,
 }: {
+  form: typeof NO_TESTS;
+  setForm: (form: typeof NO_TESTS) => void;
   draft: Draft;
   editable: boolean;
   saved?: Draft;
   onSelectLine: (line: number) => void;
 }) {
   const can = useCan([ACCESSOR_PATH, policyPath("default")]);
-  const [form, setForm] = useState({ paths: "", mode: "alone", others: "default", accessor: "" });
   const request = {
     paths: splitPaths(form.paths),
     otherPolicies: form.mode === "policies" ? splitNames(form.others) : [],

@@ -24,6 +24,7 @@ const OUTCOMES = {
   different: ["warning", "Different"],
   left: ["accent", "Only left"],
   right: ["accent", "Only right"],
+  deleted: ["neutral", "Both deleted"],
   denied: ["neutral", "Not readable"],
   skipped: ["neutral", "Not compared"],
   same: ["success", "Identical"],
@@ -44,7 +45,8 @@ async function compareSecret(folders: Folders, name: string, signal: AbortSignal
   const pair = await orElse(readBoth(folders, name, signal), undefined, "denied");
   if (!pair) return { name, outcome: "denied" };
   const [{ fields: left }, { fields: right }] = pair;
-  if (Boolean(left) !== Boolean(right)) return { name, outcome: left ? "left" : "right" };
+  if (!left && !right) return { name, outcome: "deleted" };
+  if (!left || !right) return { name, outcome: left ? "left" : "right" };
   const notes = { changed: "", removed: " (only left)", added: " (only right)" };
   const keys = diffFields(left, right).flatMap(({ key, change }) => (change === "same" ? [] : [key + notes[change]]));
   return { name, outcome: keys.length > 0 ? "different" : "same", keys };
@@ -78,9 +80,13 @@ function DiffDialog({ folders, name }: { folders: Folders; name: string }) {
   return (
     <Dialog wide title={name} onClose={() => setQuery({ secret: undefined })}>
       <Async state={pair}>
-        {([left, right]) => (
-          <Diff before={left.fields} after={right.fields} labels={[folders[0].full, folders[1].full]} />
-        )}
+        {([left, right]) =>
+          left.fields || right.fields ? (
+            <Diff before={left.fields} after={right.fields} labels={[folders[0].full, folders[1].full]} />
+          ) : (
+            <p class="muted">The secret is deleted or missing in both folders.</p>
+          )
+        }
       </Async>
       <div class="row end">
         <Button href={folders[0].child(name).href()}>Open left</Button>
@@ -190,6 +196,8 @@ function Comparison({ territory, query }: { territory: Territory; query: URLSear
   const [one, other] = ["left", "right"].map((side) =>
     KvPath.resolve(territory.mounts, asFolder(query.get(side) ?? "")),
   );
+  const isSubmitted =
+    asFolder(left) === asFolder(query.get("left") ?? "") && asFolder(right) === asFolder(query.get("right") ?? "");
   return (
     <>
       <Form onSubmit={() => navigate(href("compare", "", { left: asFolder(left), right: asFolder(right) }))}>
@@ -201,9 +209,9 @@ function Comparison({ territory, query }: { territory: Territory; query: URLSear
           </Button>
         </div>
       </Form>
-      {one && other ? (
+      {isSubmitted && one && other ? (
         <Results folders={[one, other]} territory={territory} query={query} />
-      ) : query.has("left") && query.has("right") ? (
+      ) : isSubmitted && query.has("left") && query.has("right") ? (
         <Notice tone="danger">{query.get(one ? "right" : "left")} is not in a kv mount that your token can use.</Notice>
       ) : (
         <Empty icon="compare" title="Choose two folders">

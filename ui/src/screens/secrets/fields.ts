@@ -33,6 +33,9 @@ export function diffFields(left: Fields = new Map(), right: Fields = new Map()):
   });
 }
 
+export const sameFields = (one?: Fields, other?: Fields): boolean =>
+  diffFields(one, other).every(({ change }) => change === "same");
+
 /** Applies the changes from `base` to `mine` to `theirs`. `overridden` has the keys that both changed differently. */
 export function mergeFields(
   base: Fields | undefined,
@@ -89,7 +92,7 @@ const isBlank = (draft: Draft) => draft.key === "" && draft.text === "" && draft
 /** Returns why a row cannot be saved, if it cannot. */
 export function draftProblem(draft: Draft, all: readonly Draft[]): string | undefined {
   if (isBlank(draft)) return undefined;
-  if (draft.key === "" && draft.source === undefined) return "Enter a key.";
+  if (draft.key === "") return "Enter a key.";
   if (all.some((other) => other !== draft && other.key === draft.key && !isBlank(other)))
     return "Another field has this key.";
   return draft.format === "json" && draft.source === undefined ? jsonProblem(draft.text) : undefined;

@@ -14,7 +14,7 @@ import { type Batch, useKvWatch } from "./watch";
 const MAX_DETAILED_ENTRIES = 1000;
 const RELOAD_INTERVAL_MILLISECONDS = 1000;
 
-/** What the watch has reported about an entry. */
+/** What the watch has reported about an entry, or about a secret at any depth. */
 interface Status {
   version?: number;
   deleted?: boolean;
@@ -52,21 +52,29 @@ export function useEntries(path: KvPath, grants: Grant[]) {
   );
 
   const [statuses, setStatuses] = useState<ReadonlyMap<string, Status>>(new Map());
+  /** Counts the changes that may have added or removed a name at any depth. */
+  const [nameChanges, setNameChanges] = useState(0);
   const reload = useThrottled(listing.reload, RELOAD_INTERVAL_MILLISECONDS);
   const watch = useKvWatch(path, listing.data?.denied === false, ({ events, stateComplete }: Batch) => {
     if (events.length === 0 && !stateComplete) return;
-    const entry = (event: KvEvent) => firstSegment(event.path.slice(path.name.length));
-    if (stateComplete || events.some((event) => event.operation === KvOperation.REMOVE || !known.has(entry(event))))
-      reload();
+    const name = (event: KvEvent) => event.path.slice(path.name.length);
+    const entry = (event: KvEvent) => firstSegment(name(event));
+    const mayRemove = stateComplete || events.some((event) => event.operation === KvOperation.REMOVE);
+    if (mayRemove || events.some((event) => !known.has(entry(event)))) reload();
+    if (mayRemove || events.some((event) => !statuses.has(name(event)))) setNameChanges((count) => count + 1);
+
     setStatuses((previous) => {
       const next = new Map(stateComplete ? [] : previous);
-      for (const event of events)
-        next.set(entry(event), applyEvent(next.get(entry(event)), event, !entry(event).endsWith("/")));
+      for (const event of events) {
+        for (const key of new Set([entry(event), name(event)]))
+          next.set(key, applyEvent(next.get(key), event, key === name(event)));
+        if (event.operation === KvOperation.REMOVE) next.delete(name(event));
+      }
       return next;
     });
   });
 
   const versionOf = (name: string) => statuses.get(name)?.version ?? details.data?.[name]?.current_version;
   const updatedAt = (name: string) => statuses.get(name)?.changedAt ?? details.data?.[name]?.updated_time;
-  return { listing, watch, count: known.size, detailed, statuses, versionOf, updatedAt };
+  return { listing, watch, count: known.size, detailed, statuses, nameChanges, versionOf, updatedAt };
 }

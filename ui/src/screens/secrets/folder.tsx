@@ -14,8 +14,8 @@ import type { Grant } from "./reach";
 import { useNameSearch } from "./search";
 
 export function Folder({ path, grants }: { path: KvPath; grants: Grant[] }) {
-  const { search, setSearch, results } = useNameSearch([path], grants, path.full);
   const entries = useEntries(path, grants);
+  const { search, setSearch, results, error } = useNameSearch([path], grants, path.full, entries);
   const { listing, watch } = entries;
   const anySecret = path.child(ANY).api("data");
   const mayCreate = useReach([anySecret])(anySecret, "create");
@@ -28,7 +28,7 @@ export function Folder({ path, grants }: { path: KvPath; grants: Grant[] }) {
     <Page
       title={path.title}
       crumbs={path.crumbs()}
-      badges={path.watchable && <LiveBadge watch={watch} />}
+      badges={path.watchable && <LiveBadge watch={watch} error={error ?? listing.error} />}
       commands={[
         ["List this folder", cli("kv list", {}, path.full)],
         path.watchable && ["List it recursively", cli("kv scan", {}, path.full)],

@@ -8,12 +8,10 @@ import { Time } from "../../components/values";
 import { useLoad } from "../../lib/hooks";
 import { setQuery } from "../../lib/router";
 import { Diff } from "./diff";
-import { isDeleted, type KvPath, type Metadata, readSecret, type VersionInfo } from "./kv";
-import type { VersionAction } from "./version-dialogs";
+import { isDeleted, isReadable, type KvPath, type Metadata, readSecret, type VersionInfo } from "./kv";
+import { deletionOf, type VersionAction } from "./version-dialogs";
 
 type Version = VersionInfo & { version: number };
-
-const isReadable = (version: Version) => !version.destroyed && !isDeleted(version);
 
 function State({ version, current }: { version: Version; current: boolean }) {
   if (version.destroyed) return <Badge tone="danger">Destroyed</Badge>;
@@ -80,6 +78,7 @@ export function History({ path, metadata, query, can, start }: Props) {
   const readable = mayRead ? versions.filter(isReadable).map(({ version }) => version) : [];
   const actions = (row: Version) => {
     const { version } = row;
+    const deletion = isReadable(row) && deletionOf(path, can, version, version === metadata.current_version);
     const restorable =
       readable.includes(version) && version !== metadata.current_version && can(path.api("data"), "update");
     return (
@@ -102,12 +101,8 @@ export function History({ path, metadata, query, can, start }: Props) {
             Undelete
           </Button>
         )}
-        {isReadable(row) && can(path.api("delete"), "update") && (
-          <Button
-            variant="quiet"
-            label={`Delete version ${version}`}
-            onClick={() => start({ kind: "delete", version })}
-          >
+        {deletion && (
+          <Button variant="quiet" label={`Delete version ${version}`} onClick={() => start(deletion)}>
             Delete
           </Button>
         )}
@@ -159,7 +154,7 @@ export function History({ path, metadata, query, can, start }: Props) {
         ]}
         empty={<Empty icon="clock" title="This secret has no versions yet" />}
       />
-      {readable.length > 1 && <Changes path={path} readable={readable} query={query} />}
+      {readable.length > 1 && <Changes key={metadata.created_time} path={path} readable={readable} query={query} />}
     </>
   );
 }

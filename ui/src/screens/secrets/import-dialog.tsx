@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { toApiError } from "../../api/errors";
 import { Button, Field, Form, SpaceWarning, TextField } from "../../components/controls";
-import { Dialog } from "../../components/dialog";
+import { CloseButton, Dialog } from "../../components/dialog";
 import { Notice } from "../../components/states";
 import { plural } from "../../lib/format";
 import { jsonProblem, splitObject } from "../../lib/json";
@@ -60,7 +60,7 @@ export function ImportDialog({ initial, current, onImport, onClose }: Props) {
     onClose();
   };
   return (
-    <Dialog wide title="Import fields" onClose={onClose}>
+    <Dialog wide title="Import fields" unsaved={text !== ""} onClose={onClose}>
       <Form onSubmit={submit}>
         <TextField
           label=".env or JSON"
@@ -94,7 +94,7 @@ export function ImportDialog({ initial, current, onImport, onClose }: Props) {
           <SpaceWarning key={`value ${key}`} subject={`The value of ${key}`} text={displayText(source)} />,
         ])}
         <div class="row end">
-          <Button onClick={onClose}>Cancel</Button>
+          <CloseButton>Cancel</CloseButton>
           <Button submit variant="primary" disabled={fields.size === 0}>
             {fields.size > 0 ? `Import ${plural(fields.size, "field")}` : "Import"}
           </Button>

@@ -19,7 +19,17 @@ import "./secrets.css";
 function access({ path, capabilities }: Grant): string {
   const has = (...anyOf: string[]) => ["root", ...anyOf].some((each) => capabilities.has(each));
   const [reads, writes] = [has("read"), has("create", "update") || (path.versioned && has("patch"))];
-  return reads && writes ? "Read and write" : reads ? "Read" : writes ? "Write" : has("list") ? "List" : "";
+  return reads && writes
+    ? "Read and write"
+    : reads
+      ? "Read"
+      : writes
+        ? "Write"
+        : has("list")
+          ? "List"
+          : has("delete")
+            ? "Delete"
+            : "";
 }
 
 function engineName({ path }: Grant): string {

@@ -1,11 +1,11 @@
 // Reads and writes kv secrets of both versions, and cubbyhole secrets.
-import { ApiError } from "../../api/errors";
+import { ApiError, MAYBE_APPLIED } from "../../api/errors";
 import { list, read, request, send } from "../../api/http";
 import type { Mount } from "../../api/mounts";
 import { nodeTime } from "../../api/node";
 import { joinObject, parseJson, splitObject } from "../../lib/json";
 import { href, type Query } from "../../lib/router";
-import { diffFields, type Fields } from "./fields";
+import { type Fields, sameFields } from "./fields";
 import { mergePatch } from "./patch";
 
 /** A secret, or a folder if its name is empty or ends with a slash. */
@@ -102,6 +102,8 @@ export interface Secret {
 export const isDeleted = (info: VersionInfo) =>
   info.deletion_time !== "" && Date.parse(info.deletion_time) <= nodeTime() + 2000;
 
+export const isReadable = (info: VersionInfo) => !info.destroyed && !isDeleted(info);
+
 function member(json: string | undefined, key: string): string | undefined {
   const source = json?.startsWith("{") ? splitObject(json).find(([name]) => name === key)?.[1] : undefined;
   return source === "null" ? undefined : source;
@@ -127,7 +129,7 @@ export async function listFolder(folder: KvPath, signal?: AbortSignal): Promise<
 /** Returns whether two reads of a secret found the same state. */
 export function sameState(one: Secret, other: Secret): boolean {
   if (one.version !== other.version || Boolean(one.fields) !== Boolean(other.fields)) return false;
-  return diffFields(one.fields, other.fields).every(({ change }) => change === "same");
+  return one.info?.created_time === other.info?.created_time && sameFields(one.fields, other.fields);
 }
 
 export const conflict = () =>
@@ -135,6 +137,7 @@ export const conflict = () =>
 
 /**
  * Replaces a secret if it is still as `base` describes it, and otherwise fails with CAS_MISMATCH.
+ * The creation time identifies the version, whose number another secret of the same name can have too.
  * Without versions there is no check-and-set, so the secret is read again just before the write.
  * Without `base`, the write is unconditional. A PATCH sends only the differences from `base`.
  */
@@ -147,10 +150,12 @@ export async function writeSecret(
   const data = method === "PATCH" ? mergePatch(base?.fields, fields) : joinObject(fields);
   if (!path.versioned && base && !sameState(base, await readSecret(path))) throw conflict();
   try {
-    const body = path.versioned ? `{"options":${JSON.stringify({ cas: base?.version })},"data":${data}}` : data;
+    const options = { cas: base?.version, cas_created_time: base?.info?.created_time };
+    const body = path.versioned ? `{"options":${JSON.stringify(options)},"data":${data}}` : data;
     await request(method, path.api("data"), { body, deduplicate: true });
   } catch (error) {
-    throw error instanceof ApiError && error.message.includes("check-and-set parameter did not match")
+    const message = error instanceof ApiError ? error.message : "";
+    throw message.includes("check-and-set parameter did not match") && !message.includes(MAYBE_APPLIED)
       ? conflict()
       : error;
   }

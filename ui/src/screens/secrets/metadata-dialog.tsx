@@ -1,5 +1,5 @@
 // Edits a secret's settings and custom metadata, and merges them with other people's changes.
-import { ApiError } from "../../api/errors";
+import { ApiError, orElse } from "../../api/errors";
 import { request } from "../../api/http";
 import { Changes } from "../../components/changes";
 import { Checkbox, TextField } from "../../components/controls";
@@ -61,7 +61,9 @@ export function MetadataDialog({
   const liftsCas = form.base.cas_required && !mine.cas_required;
 
   const save = async () => {
-    const latest = await readMetadata(path);
+    const latest = await orElse(readMetadata(path), undefined, "not-found");
+    if (latest?.created_time !== metadata.created_time)
+      throw new ApiError("invalid", "Someone else renamed, deleted or replaced this secret. Nothing was saved.");
     const theirs = settingsOf(latest);
     const { value, conflict } = merge(
       form.base,
@@ -101,6 +103,7 @@ export function MetadataDialog({
       danger={liftsCas}
       command={cli(`kv metadata ${patches ? "patch" : "put"}`, flags, path.full)}
       disabled={changes.length === 0}
+      unsaved={changes.length > 0}
       run={save}
       onClose={onClose}
     >

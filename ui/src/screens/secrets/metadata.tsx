@@ -1,4 +1,5 @@
 // A secret's settings and custom metadata.
+import type { ComponentChildren } from "preact";
 import type { Can } from "../../api/capabilities";
 import { Button } from "../../components/controls";
 import { Card } from "../../components/page";
@@ -9,20 +10,17 @@ import { MetadataDialog } from "./metadata-dialog";
 
 interface Props {
   path: KvPath;
-  metadata: Metadata;
+  metadata?: Metadata;
+  /** Shown without metadata. An open dialog then stays, with its input. */
+  fallback: ComponentChildren;
   can: Can;
   reload: () => void;
   onRemove: () => void;
 }
 
-export function MetadataTab({ path, metadata, can, reload, onRemove }: Props) {
-  const [editing, setEditing] = useDraft<true | undefined>(`metadata dialog ${path.full}`, () => undefined);
+function Settings({ path, metadata, can, onEdit, onRemove }: Props & { metadata: Metadata; onEdit: () => void }) {
   const custom = Object.entries(metadata.custom_metadata ?? {});
   const inherited = <span class="muted">The mount's setting</span>;
-  const close = () => {
-    setEditing(undefined);
-    reload();
-  };
   return (
     <>
       <Card
@@ -30,7 +28,7 @@ export function MetadataTab({ path, metadata, can, reload, onRemove }: Props) {
         title="Settings"
         actions={
           can(path.api("metadata"), "update", "patch") && (
-            <Button variant="quiet" icon="edit" onClick={() => setEditing(true)}>
+            <Button variant="quiet" icon="edit" onClick={onEdit}>
               Edit metadata
             </Button>
           )
@@ -59,13 +57,22 @@ export function MetadataTab({ path, metadata, can, reload, onRemove }: Props) {
           </Button>
         </div>
       )}
+    </>
+  );
+}
+
+export function MetadataTab(props: Props) {
+  const { path, metadata, fallback, can, reload } = props;
+  const [editing, setEditing] = useDraft<Metadata | undefined>(`metadata dialog ${path.full}`, () => undefined);
+  const close = () => {
+    setEditing(undefined);
+    reload();
+  };
+  return (
+    <>
+      {metadata ? <Settings {...props} metadata={metadata} onEdit={() => setEditing(metadata)} /> : fallback}
       {editing && (
-        <MetadataDialog
-          path={path}
-          metadata={metadata}
-          patches={!can(path.api("metadata"), "update")}
-          onClose={close}
-        />
+        <MetadataDialog path={path} metadata={editing} patches={!can(path.api("metadata"), "update")} onClose={close} />
       )}
     </>
   );

@@ -41,6 +41,7 @@ export function RenameDialog({ path, onClose }: { path: KvPath; onClose: () => v
       action="Rename"
       command={cli("kv move", {}, path.full, renamed.full)}
       disabled={problem !== undefined || name === "" || name === path.name}
+      unsaved={name !== path.name}
       run={run}
       onClose={onClose}
     >

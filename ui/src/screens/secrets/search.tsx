@@ -1,13 +1,18 @@
 // Searches the names of secrets at any depth.
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
+import { loadCan } from "../../api/capabilities";
+import { Badge } from "../../components/controls";
 import { Icon } from "../../components/icon";
 import { Async, Empty, Notice } from "../../components/states";
 import { Table } from "../../components/table";
 import { plural } from "../../lib/format";
-import { useLoad } from "../../lib/hooks";
+import { useLoad, useRowLoad, useThrottled } from "../../lib/hooks";
 import { useSearch } from "../../lib/search";
-import type { KvPath } from "./kv";
+import type { Entries } from "./folder-entries";
+import { isReadable, type KvPath, readMetadata } from "./kv";
 import { findSecrets, type Grant } from "./reach";
+
+const RELOAD_INTERVAL_MILLISECONDS = 2000;
 
 export function PathLink({ path, text }: { path: KvPath; text: string }) {
   return (
@@ -24,15 +29,42 @@ export function SkippedNotice({ count }: { count: number }) {
   ) : null;
 }
 
-/** Returns the state of a search box, and its results unless it is empty. Names are shown without `base`. */
-export function useNameSearch(roots: KvPath[], grants: Grant[], base = "") {
+async function readIsDeleted(path: KvPath, signal: AbortSignal): Promise<boolean> {
+  if (!path.versioned || !(await loadCan([path.api("metadata")]))(path.api("metadata"), "read")) return false;
+  const { versions, current_version } = await readMetadata(path, signal);
+  const latest = versions[current_version];
+
+  return latest !== undefined && !isReadable(latest);
+}
+
+/** Marks a deleted secret. Unless a watch has `reported` its state, this reads its metadata. */
+function DeletedBadge({ path, reported }: { path: KvPath; reported?: boolean }) {
+  const isDeleted = useRowLoad(async (signal) => reported === undefined && readIsDeleted(path, signal), [reported]);
+
+  return (reported ?? isDeleted) ? <Badge tone="warning">Deleted</Badge> : null;
+}
+
+/** Returns the text to search: the name below `base`, or a full path if the search looks like one. */
+function searchedText(path: KvPath, search: string, base: string): string {
+  if (search.includes(`${path.mount.path}data/`)) return `/${path.full} /v1/${path.api("data")}`;
+
+  return search.includes("/") ? `/${path.full}` : path.full.slice(base.length);
+}
+
+/**
+ * Returns the state of a search box, and its results unless it is empty. Names are shown without `base`. With that
+ * folder's `entries`, the results follow its watch.
+ */
+export function useNameSearch(roots: KvPath[], grants: Grant[], base = "", entries?: Entries) {
   const [searching, setSearching] = useState(false);
   const found = useLoad(async (signal) => (searching ? findSecrets(roots, grants, signal) : undefined), [searching]);
   const {
     search,
     setSearch,
     matches: rows,
-  } = useSearch(found.data?.paths ?? [], (path) => path.full.slice(base.length));
+  } = useSearch(found.data?.paths ?? [], (path, text) => searchedText(path, text, base));
+  const reload = useThrottled(found.reload, RELOAD_INTERVAL_MILLISECONDS);
+  useEffect(() => void (searching && reload()), [entries?.nameChanges]);
   if (searching !== (rows !== undefined)) setSearching(!searching);
   const results = rows && (
     <Async state={{ ...found, data: found.data }}>
@@ -48,6 +80,13 @@ export function useNameSearch(roots: KvPath[], grants: Grant[], base = "") {
                 title: `${rows.length.toLocaleString("en-US")} of ${plural(paths.length, "secret")}`,
                 cell: (path) => <PathLink path={path} text={path.full.slice(base.length)} />,
               },
+              {
+                title: "State",
+                width: "110px",
+                cell: (path) => (
+                  <DeletedBadge path={path} reported={entries?.statuses.get(path.full.slice(base.length))?.deleted} />
+                ),
+              },
             ]}
             empty={
               <Empty title="No secret has a matching name">
@@ -59,5 +98,5 @@ export function useNameSearch(roots: KvPath[], grants: Grant[], base = "") {
       )}
     </Async>
   );
-  return { search, setSearch, results };
+  return { search, setSearch, results, error: found.error };
 }

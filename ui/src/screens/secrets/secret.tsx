@@ -1,46 +1,22 @@
 // One secret: its fields, history and metadata, kept current by a watch.
 import { useState } from "preact/hooks";
-import { type Can, loadCan } from "../../api/capabilities";
-import { orElse } from "../../api/errors";
 import { Badge, Button, SpaceWarning, Tabs } from "../../components/controls";
 import { Card, Page } from "../../components/page";
 import { Async, Empty, LiveBadge, Notice } from "../../components/states";
 import { CopyButton, Facts, SecretValue, Time } from "../../components/values";
 import { cli } from "../../lib/command";
 import { plural } from "../../lib/format";
-import { useLoad, useThrottled } from "../../lib/hooks";
 import { indentJson, joinObject } from "../../lib/json";
 import { Editor } from "./editor";
 import { ExportDialog } from "./export-dialog";
 import { displayText, type Fields, isString } from "./fields";
 import { History } from "./history";
-import { type KvPath, type Metadata, readMetadata, readSecret, type Secret } from "./kv";
+import type { KvPath } from "./kv";
 import { MetadataTab } from "./metadata";
-import { mayRename, RenameDialog } from "./rename-dialog";
+import { RenameDialog } from "./rename-dialog";
+import { SecretActions, writeAccess } from "./secret-actions";
+import { latestOf, type SecretState, useSecret } from "./secret-state";
 import { type VersionAction, VersionDialog } from "./version-dialogs";
-import { useKvWatch } from "./watch";
-
-const RELOAD_INTERVAL_MILLISECONDS = 500;
-
-interface State {
-  can: Can;
-  /** The requested version. Undefined if the token may not read it. */
-  secret?: Secret;
-  metadata?: Metadata;
-}
-
-async function loadState(path: KvPath, version: number | undefined, signal: AbortSignal): Promise<State> {
-  const can = await loadCan(
-    (["data", "metadata", "delete", "undelete", "destroy", "move"] as const).map((endpoint) => path.api(endpoint)),
-  );
-  const [secret, metadata] = await Promise.all([
-    can(path.api("data"), "read") ? readSecret(path, version, signal) : undefined,
-    path.versioned && can(path.api("metadata"), "read")
-      ? orElse(readMetadata(path, signal), undefined, "not-found", "denied")
-      : undefined,
-  ]);
-  return { can, secret, metadata };
-}
 
 function FieldList({ path, fields }: { path: KvPath; fields: Fields }) {
   const [exporting, setExporting] = useState(false);
@@ -82,10 +58,12 @@ function FieldList({ path, fields }: { path: KvPath; fields: Fields }) {
 function FieldsTab({
   path,
   state: { can, secret, metadata },
+  renamedTo,
   start,
 }: {
   path: KvPath;
-  state: State;
+  state: SecretState;
+  renamedTo?: KvPath;
   start: (action: VersionAction) => void;
 }) {
   if (!secret)
@@ -98,7 +76,15 @@ function FieldsTab({
     );
   const { fields, info, version } = secret;
   if (!fields && !info)
-    return <Empty icon="key" title={metadata ? "This version does not exist" : "There is no secret at this path"} />;
+    return (
+      <Empty icon="key" title={metadata ? "This version does not exist" : "There is no secret at this path"}>
+        {renamedTo && (
+          <p>
+            It was renamed to <a href={renamedTo.href()}>{renamedTo.full}</a>.
+          </p>
+        )}
+      </Empty>
+    );
   if (!fields) {
     return (
       <Empty icon="trash" title={`Version ${version} is ${info?.destroyed ? "destroyed" : "deleted"}`}>
@@ -148,19 +134,8 @@ function FieldsTab({
 export function SecretPage({ path, query }: { path: KvPath; query: URLSearchParams }) {
   const tab = query.get("tab") ?? "fields";
   const version = (tab === "fields" && Number(query.get("version"))) || undefined;
-  const loaded = useLoad((signal) => loadState(path, version, signal), [version]);
-  const { can, secret, metadata } = loaded.data ?? {};
-  const reload = useThrottled(loaded.reload, RELOAD_INTERVAL_MILLISECONDS);
-  const watch = useKvWatch(path, secret !== undefined, ({ events, stateComplete }) => {
-    // Each read is audited, so a watch that starts at the displayed version causes none.
-    const unchanged =
-      stateComplete &&
-      path.versioned &&
-      !events[0]?.deleted &&
-      secret?.fields &&
-      Number(events[0]?.version) === secret.version;
-    if ((events.length > 0 || stateComplete) && !unchanged) reload();
-  });
+  const { loaded, watch, renamedTo } = useSecret(path, version);
+  const { secret, metadata } = loaded.data ?? {};
   const [action, setAction] = useState<VersionAction>();
   const [renaming, setRenaming] = useState(false);
   const closeDialog = () => {
@@ -168,46 +143,18 @@ export function SecretPage({ path, query }: { path: KvPath; query: URLSearchPara
     loaded.reload();
   };
 
-  const data = path.api("data");
-  const deletion = ({ version }: Secret, allowed: Can): VersionAction =>
-    !path.versioned
-      ? { kind: "remove" }
-      : allowed(path.api("delete"), "update")
-        ? { kind: "delete", version }
-        : { kind: "delete-latest", version };
-  const exists = secret ? Boolean(secret.fields ?? secret.info ?? metadata) : true;
-  // A patch needs a current version, which a token that cannot read can only assume.
-  const mayPatch = path.versioned && can?.(data, "patch") === true && (!secret || secret.fields !== undefined);
-  const mayPut = can?.(data, exists ? "update" : "create") === true;
-  const mayDelete = can?.(data, "delete") || (path.versioned && can?.(path.api("delete"), "update"));
-  const showsLatest = tab === "fields" && version === undefined;
-  const actions = showsLatest && can && (
-    <>
-      {secret?.fields && mayDelete && (
-        <Button icon="trash" onClick={() => setAction(deletion(secret, can))}>
-          Delete
-        </Button>
-      )}
-      {metadata && mayRename(path, can) && <Button onClick={() => setRenaming(true)}>Rename</Button>}
-      {!secret && mayPatch && (
-        <Button variant={mayPut ? undefined : "primary"} icon="edit" href={path.href({ tab: "edit", patch: 1 })}>
-          Change fields
-        </Button>
-      )}
-      {(mayPut || (secret && mayPatch)) && (
-        <Button variant="primary" icon="edit" href={path.href({ tab: "edit" })}>
-          {secret?.fields ? "Edit" : exists ? "Replace" : "Create"}
-        </Button>
-      )}
-    </>
+  const actions = tab === "fields" && version === undefined && loaded.data && (
+    <SecretActions path={path} state={loaded.data} start={setAction} onRename={() => setRenaming(true)} />
   );
-  const content = (state: State) => {
+  const content = (state: SecretState) => {
     if (tab === "edit") {
-      const latest = { ...state.secret, version: state.secret?.version || (state.metadata?.current_version ?? 0) };
+      const { mayPut, mayPatch } = writeAccess(path, state);
       return (
         <Editor
           path={path}
-          latest={latest}
+          latest={latestOf(state)}
+          metadata={state.metadata}
+          renamedTo={renamedTo}
           mayRead={state.secret !== undefined}
           patches={mayPatch && (!mayPut || query.has("patch"))}
           reload={loaded.reload}
@@ -216,18 +163,19 @@ export function SecretPage({ path, query }: { path: KvPath; query: URLSearchPara
     }
     if (tab === "history" && state.metadata)
       return <History path={path} metadata={state.metadata} query={query} can={state.can} start={setAction} />;
-    if (tab === "metadata" && state.metadata) {
-      return (
-        <MetadataTab
-          path={path}
-          metadata={state.metadata}
-          can={state.can}
-          reload={loaded.reload}
-          onRemove={() => setAction({ kind: "remove" })}
-        />
-      );
-    }
-    return <FieldsTab path={path} state={state} start={setAction} />;
+
+    const fields = <FieldsTab path={path} state={state} renamedTo={renamedTo} start={setAction} />;
+    if (tab !== "metadata") return fields;
+    return (
+      <MetadataTab
+        path={path}
+        metadata={state.metadata}
+        fallback={fields}
+        can={state.can}
+        reload={loaded.reload}
+        onRemove={() => setAction({ kind: "remove" })}
+      />
+    );
   };
   const link = (label: string, name?: string) => ({
     label,
@@ -241,7 +189,7 @@ export function SecretPage({ path, query }: { path: KvPath; query: URLSearchPara
       badges={
         <>
           {secret?.info && <Badge>Version {secret.version}</Badge>}
-          {path.watchable && <LiveBadge watch={watch} />}
+          {path.watchable && <LiveBadge watch={watch} error={loaded.error} />}
         </>
       }
       actions={actions}
@@ -255,7 +203,7 @@ export function SecretPage({ path, query }: { path: KvPath; query: URLSearchPara
         <Tabs label="Secret" tabs={[link("Fields"), link("History", "history"), link("Metadata", "metadata")]} />
       )}
       <Async state={loaded}>{content}</Async>
-      {action && <VersionDialog path={path} action={action} onClose={closeDialog} />}
+      {action && loaded.data && <VersionDialog path={path} state={loaded.data} action={action} onClose={closeDialog} />}
       {renaming && <RenameDialog path={path} onClose={() => setRenaming(false)} />}
     </Page>
   );

@@ -1,4 +1,5 @@
 // Confirms the actions that delete, restore and roll back versions.
+import type { Can } from "../../api/capabilities";
 import { ApiError } from "../../api/errors";
 import { remove, write } from "../../api/http";
 import { ConfirmDialog } from "../../components/dialog";
@@ -8,20 +9,30 @@ import { cli } from "../../lib/command";
 import { useLoad } from "../../lib/hooks";
 import { navigate } from "../../lib/router";
 import { Diff } from "./diff";
-import { type KvPath, readSecret, writeSecret } from "./kv";
+import { type KvPath, readMetadata, readSecret, writeSecret } from "./kv";
+import { readMountLimit, RetentionNotice } from "./retention";
+import type { SecretState } from "./secret-state";
 
 export type VersionAction =
   | { kind: "delete" | "undelete" | "destroy" | "rollback"; version: number }
-  /** Needs `delete` on the data path, where "delete" needs `update` on the delete path. */
+  /** Needs `delete` on the data path, where "delete" needs `update` on the delete path. Version 0 is unknown. */
   | { kind: "delete-latest"; version: number }
   /** Removes the secret with all of its versions. */
   | { kind: "remove" };
 
 const DESCRIPTIONS = {
-  delete: ["Delete", "Deleted", "Clients can no longer read it. You can undelete it later."],
+  delete: ["Delete", "Deleted", "Clients can no longer read it."],
   undelete: ["Undelete", "Undeleted", "Clients can read it again."],
   destroy: ["Destroy", "Destroyed", "Its data is removed permanently. This cannot be undone."],
 } as const;
+
+/** Returns the way in which the token may delete a version, if it has one. */
+export function deletionOf(path: KvPath, can: Can, version: number, isLatest: boolean): VersionAction | undefined {
+  if (path.versioned && version > 0 && can(path.api("delete"), "update")) return { kind: "delete", version };
+  if (!isLatest || !can(path.api("data"), "delete")) return undefined;
+
+  return path.versioned ? { kind: "delete-latest", version } : { kind: "remove" };
+}
 
 interface Props {
   path: KvPath;
@@ -29,14 +40,20 @@ interface Props {
 }
 
 function RollbackDialog({ path, version, onClose }: Props & { version: number }) {
-  const pair = useLoad(
-    (signal) => Promise.all([readSecret(path, undefined, signal), readSecret(path, version, signal)]),
+  const preview = useLoad(
+    (signal) =>
+      Promise.all([
+        readSecret(path, undefined, signal),
+        readSecret(path, version, signal),
+        readMetadata(path, signal),
+        readMountLimit(path, signal),
+      ]),
     [],
   );
-  const [current, old] = pair.data ?? [];
+  const [current, old] = preview.data ?? [];
   const run = async () => {
     if (!current || !old?.fields) return;
-    await writeSecret(path, old.fields, current).finally(pair.reload);
+    await writeSecret(path, old.fields, current).finally(preview.reload);
     toast(`Saved version ${version} as version ${current.version + 1}`);
   };
   return (
@@ -49,11 +66,16 @@ function RollbackDialog({ path, version, onClose }: Props & { version: number })
       run={run}
       onClose={onClose}
     >
-      <p>This saves its fields as a new version. The history is kept.</p>
-      <Async state={pair}>
-        {([from, to]) =>
+      <p>This saves its fields as a new version.</p>
+      <Async state={preview}>
+        {([from, to, metadata, mountLimit]) =>
           to.fields ? (
-            <Diff before={from.fields} after={to.fields} labels={["Now", "After the rollback"]} />
+            <>
+              <Diff before={from.fields} after={to.fields} labels={["Now", "After the rollback"]} />
+              <RetentionNotice metadata={metadata} mountLimit={mountLimit}>
+                <p>The history is kept.</p>
+              </RetentionNotice>
+            </>
           ) : (
             <Notice tone="warning">This version is deleted.</Notice>
           )
@@ -63,11 +85,16 @@ function RollbackDialog({ path, version, onClose }: Props & { version: number })
   );
 }
 
-export function VersionDialog({ path, action, onClose }: Props & { action: VersionAction }) {
+export function VersionDialog({ path, state, action, onClose }: Props & { state: SecretState; action: VersionAction }) {
+  const { can, secret, metadata } = state;
+  const undoing = can(path.api("undelete"), "update") ? "You can undelete it later." : "Your token cannot undelete it.";
+  // The server does not report whether a deletion found anything.
+  const doubt = secret || metadata ? "" : ", if it existed";
+
   if (action.kind === "remove") {
     const run = async () => {
       await remove(path.api("metadata"), { deduplicate: true });
-      toast(`Deleted ${path.full}`);
+      toast(`Deleted ${path.full}${doubt}`);
       navigate(path.parent?.href() ?? path.href());
     };
     const command = cli(path.versioned ? "kv metadata delete" : "kv delete", {}, path.full);
@@ -86,22 +113,27 @@ export function VersionDialog({ path, action, onClose }: Props & { action: Versi
     );
   }
   if (action.kind === "delete-latest") {
+    const subject = action.version > 0 ? `version ${action.version}` : "the latest version";
+    const readLatest = async () =>
+      secret ? (await readSecret(path)).version : (await readMetadata(path)).current_version;
     const run = async () => {
-      if ((await readSecret(path)).version !== action.version)
+      if (action.version > 0 && (await readLatest()) !== action.version)
         throw new ApiError("invalid", "Someone else has saved a newer version. Nothing was deleted.");
       await remove(path.api("data"), { deduplicate: true });
-      toast(`Deleted version ${action.version}`);
+      toast(`Deleted ${subject}${doubt}`);
     };
     return (
       <ConfirmDialog
-        title={`Delete version ${action.version}?`}
+        title={`Delete ${subject}?`}
         action="Delete"
         danger
         command={cli("kv delete", {}, path.full)}
         run={run}
         onClose={onClose}
       >
-        <p>{DESCRIPTIONS.delete[2]}</p>
+        <p>
+          {DESCRIPTIONS.delete[2]} {undoing}
+        </p>
       </ConfirmDialog>
     );
   }
@@ -121,7 +153,9 @@ export function VersionDialog({ path, action, onClose }: Props & { action: Versi
       run={run}
       onClose={onClose}
     >
-      <p>{description}</p>
+      <p>
+        {description} {kind === "delete" && undoing}
+      </p>
     </ConfirmDialog>
   );
 }

@@ -1,0 +1,77 @@
+// What every screen shares: the guard for unsaved input, and the server's warnings.
+import assert from "node:assert/strict";
+import { control, declining, field, gone, see, seeInViewport } from "./harness/browser";
+import { test } from "./harness/runner";
+import { editValue, put } from "./harness/secrets";
+
+test("guard: signing out asks about unsaved input, in this tab and in another", { quick: true }, async (t) => {
+  await put(t, "guarded", { password: "first" });
+  const page = await t.admin("secrets/secret/guarded?tab=edit");
+  await editValue(page, "password", () => "mine");
+  assert.match(await declining(page, () => control(page, "Sign out").click()), /unsaved changes/);
+
+  const other = await page.context().newPage();
+  await other.goto(`${t.cluster.nodes[0].url}/ui/secrets`);
+  await control(other, "secret/").waitFor();
+  assert.match(await declining(other, () => control(other, "Sign out").click()), /Another tab/);
+  assert.equal(await field(page, "Value of password").inputValue(), "mine");
+
+  await control(other, "Sign out").click();
+  await control(page, "Sign in").waitFor();
+});
+
+test("guard: a dialog asks before it discards input, and keeps it if its secret goes", {}, async (t) => {
+  await put(t, "annotated", { a: "b" });
+  const page = await t.admin("secrets/secret/annotated?tab=metadata");
+  await control(page, "Edit metadata").click();
+  await field(page, "Custom metadata value 1").fill("ann");
+  await declining(page, () => page.keyboard.press("Escape"));
+  await declining(page, () => control(page, "Cancel").click());
+  await control(page, "Save").click();
+  await see(page.getByRole("dialog"), "has a value without a key");
+
+  await t.cluster.send("DELETE", "secret/metadata/annotated");
+  await see(page, "There is no secret at this path");
+  await field(page, "Custom metadata key 1").fill("owner");
+  await control(page, "Save").click();
+  await see(page.getByRole("dialog"), "renamed, deleted or replaced this secret");
+});
+
+test("guard: the warnings of a write stay in view, from gRPC, a body or a header", {}, async (t) => {
+  const page = await t.admin("namespaces");
+  const reports = page.locator(".reports");
+  await control(page, "New namespace").click();
+  await field(page, "Name").fill("warned");
+  await control(page, "Create namespace").click();
+  await gone(page.getByRole("dialog"));
+  await see(reports, /ancestor/);
+  await t.inspect(page, "warning");
+  await t.cluster.send("DELETE", "sys/namespaces/warned");
+  await control(page, "Secrets").click();
+  await gone(reports);
+
+  await put(t, "warned", Object.fromEntries(Array.from({ length: 40 }, (_, index) => [`key${index}`, "value"])));
+  await page.goto(`${t.cluster.nodes[0].url}/ui/secrets/secret/warned`);
+  await page.route("**/v1/secret/delete/warned", (route) =>
+    route.fulfill({ status: 204, headers: { "X-Tenure-Warning": "a warning in a header" } }),
+  );
+  await control(page, "Delete").click();
+  await control(page.getByRole("dialog"), "Delete").click();
+  await gone(page.getByRole("dialog"));
+  await control(page, "Reveal key39").click();
+  await seeInViewport(page, "a warning in a header");
+
+  const { auth } = await t.cluster.write("auth/token/create", {
+    policies: ["team"],
+    ttl: "1h",
+    explicit_max_ttl: "1h",
+  });
+  const capped = await t.signIn(auth.client_token, "secrets");
+  await capped.getByTitle("Your session").click();
+  await capped.route("**/renew-self", async (route) =>
+    route.fulfill({ response: await route.fetch({ postData: { increment: "2h" } }) }),
+  );
+  await control(capped, "Renew token").click();
+  await see(capped.getByRole("dialog").locator(".reports"), /TTL/);
+  await t.inspect(capped, "warning-in-dialog");
+});
