@@ -8,7 +8,7 @@ import { GetClusterStatusResponseSchema, MemberRole } from "../src/gen/tenure/v1
 import { GetSealStatusResponseSchema } from "../src/gen/tenure/v1/seal_pb";
 import { parseMetrics, total } from "../src/screens/cluster/metrics";
 import { GENERAL_RUNBOOK, RUNBOOKS } from "../src/screens/cluster/runbooks";
-import { control, field, gone, MARKUP, see } from "./harness/browser";
+import { control, declining, field, gone, MARKUP, see } from "./harness/browser";
 import { test } from "./harness/runner";
 import { Cluster, until } from "./harness/servers";
 
@@ -84,6 +84,7 @@ test("cluster: an administrator sees the members and charts, and creates a join 
 
   await confirm(page, "Create join token");
   await control(page, "Reveal join token").waitFor();
+  assert.match(await declining(page, () => page.keyboard.press("Escape")), /again/);
 });
 
 test("cluster: a member sees the public status, and no operations", {}, async (t) => {
@@ -188,6 +189,39 @@ test("cluster: open pages follow a leader kill, a lost quorum and the recovery",
   await t.cluster.heal();
   await see(page, "survives the loss of 1 voter");
   await gone(page.getByText("Unreachable"));
+});
+
+test("cluster: sealed standbys, a lost quorum and a dead serving node are shown", { cluster: true }, async (t) => {
+  const leader = await t.cluster.leader();
+  const standbys = t.cluster.nodes.filter((node) => node !== leader);
+  const page = await t.admin("cluster", leader);
+  const other = standbys[0] ?? leader;
+  await see(page, "survives the loss of 1 voter");
+
+  for (const node of standbys) {
+    await node.send("POST", "sys/seal", {}, t.cluster.rootToken);
+    await see(member(page, node.name), "Sealed");
+  }
+  await see(page, "cannot survive the loss of a voter");
+  await see(page, "No standby could take over");
+  await t.inspect(page, "cluster-sealed-standbys");
+
+  for (const node of standbys) await node.kill();
+  await see(page, "No quorum confirmed this view");
+  await page.reload();
+  await see(member(page, other.name), "Unreachable");
+  await gone(member(page, leader.name).getByText("Active"));
+  await t.inspect(page, "cluster-reloaded");
+
+  await t.cluster.heal();
+  await see(page, "survives the loss of 1 voter");
+  await leader.kill();
+  await see(member(page, leader.name), "Unreachable");
+  await see(member(page, other.name), "Unknown");
+  assert.doesNotMatch(await page.getByRole("main").innerText(), /survives|Unsealed|Healthy/);
+  await t.inspect(page, "cluster-dead-node");
+  await control(member(page, other.name), other.name).click();
+  await page.waitForURL(`${other.url}/ui/cluster`);
 });
 
 test("cluster: the leader steps down, and is removed", { cluster: true }, async (t) => {

@@ -14,6 +14,7 @@ import { Countdown, download, Facts, SecretValue } from "../../components/values
 import { BackupService } from "../../gen/tenure/v1/backup_pb";
 import type { CreateJoinTokenResponse, Member } from "../../gen/tenure/v1/cluster_pb";
 import { cli } from "../../lib/command";
+import { useUntaken } from "../../lib/guard";
 import { cluster, seals } from "./model";
 
 interface OperationProps {
@@ -85,6 +86,27 @@ export function RemoveMember({ member, onDone }: { member: Member; onDone: () =>
   );
 }
 
+function JoinToken({ created, onClose }: { created: CreateJoinTokenResponse; onClose: () => void }) {
+  const untaken = useUntaken([created.joinToken]);
+  return (
+    <Dialog
+      title="Join token"
+      unsaved={untaken && "The join token cannot be shown again. Discard it?"}
+      onClose={onClose}
+    >
+      <p>
+        Pass it to <code>tenure operator raft join</code> on the new node. It cannot be shown again.
+      </p>
+      <Facts
+        facts={[
+          ["Token", <SecretValue name="join token" value={created.joinToken} />],
+          ["Expires in", <Countdown until={localTime(created.expireTime)} />],
+        ]}
+      />
+    </Dialog>
+  );
+}
+
 export function CreateJoinToken() {
   const [created, setCreated] = useState<CreateJoinTokenResponse>();
   return (
@@ -97,19 +119,7 @@ export function CreateJoinToken() {
       >
         Anyone who has the token can add a node to this cluster for 15 minutes.
       </Operation>
-      {created && (
-        <Dialog title="Join token" onClose={() => setCreated(undefined)}>
-          <p>
-            Pass it to <code>tenure operator raft join</code> on the new node. It cannot be shown again.
-          </p>
-          <Facts
-            facts={[
-              ["Token", <SecretValue name="join token" value={created.joinToken} />],
-              ["Expires in", <Countdown until={localTime(created.expireTime)} />],
-            ]}
-          />
-        </Dialog>
-      )}
+      {created && <JoinToken created={created} onClose={() => setCreated(undefined)} />}
     </>
   );
 }
@@ -141,11 +151,8 @@ export function SealNode({ node, unsealsItself }: { node?: Member; unsealsItself
 
 export function RaiseVersion({ version, onDone }: { version: number; onDone: () => void }) {
   const run = async () => {
-    const { clusterVersion, warnings } = await cluster.raiseClusterVersion({});
-    toast(
-      [`The cluster version is ${clusterVersion}.`, ...warnings].join(" "),
-      warnings.length > 0 ? "warning" : "success",
-    );
+    const { clusterVersion } = await cluster.raiseClusterVersion({});
+    toast(`The cluster version is ${clusterVersion}.`);
     onDone();
   };
   return (

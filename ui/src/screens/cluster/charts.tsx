@@ -3,6 +3,7 @@ import { total } from "./metrics";
 import {
   type ActiveNode,
   type ClusterState,
+  knowsMembers,
   lag,
   type Observation,
   POLL_MILLISECONDS,
@@ -80,9 +81,7 @@ export function Charts({ state }: { state: ClusterState }) {
         series.map(([title, points]) => (
           <Chart key={title} title={title} points={points} stale={!reachesActiveNode(state)} />
         ))}
-      {status.data !== null && (
-        <Chart title="Largest lag, in entries" points={lags} stale={status.error !== undefined} />
-      )}
+      {status.data !== null && <Chart title="Largest lag, in entries" points={lags} stale={!knowsMembers(state)} />}
     </section>
   );
 }

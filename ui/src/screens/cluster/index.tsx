@@ -1,4 +1,5 @@
 // The cluster screen. Without any permission, it still shows the public status of the node that serves the page.
+import type { ComponentChildren } from "preact";
 import { localTime } from "../../api/clock";
 import { node } from "../../api/node";
 import { Badge, type Tone } from "../../components/controls";
@@ -14,15 +15,23 @@ import { Backups } from "./backups";
 import { Charts } from "./charts";
 import "./cluster.css";
 import { Members } from "./members";
-import { type ClusterState, failureTolerance, isResponder, STATUS_PATH, useClusterState } from "./model";
+import {
+  type ClusterState,
+  isResponder,
+  knowsMembers,
+  lacksQuorum,
+  redundancy,
+  STATUS_PATH,
+  useClusterState,
+} from "./model";
 import { currentProblems, ProblemCard } from "./problems";
 import { LastStateCheck } from "./state-check";
 
 function health(state: ClusterState): [label: string, tone: Tone] | undefined {
   const { seal, status } = state;
-  if (seal.error) return ["Unreachable", "danger"];
+  if (state.unreachable) return ["Unreachable", "danger"];
+  if (lacksQuorum(state)) return ["No quorum", "danger"];
   if (!seal.data || (status.data === undefined && !status.error)) return undefined;
-  if (seal.data.ha?.noQuorum || status.data?.withoutQuorum) return ["No quorum", "danger"];
   const members = status.data?.members;
   if (members ? !members.some((member) => member.active) : !seal.data.ha?.leaderAddress) return ["No leader", "danger"];
   const isImpaired =
@@ -32,19 +41,40 @@ function health(state: ClusterState): [label: string, tone: Tone] | undefined {
   return isImpaired || currentProblems(state).length > 0 ? ["Needs attention", "warning"] : ["Healthy", "success"];
 }
 
-function summarize({ seal, status }: ClusterState): string | undefined {
-  if (!status.data) return seal.data?.ha?.leaderAddress && `The leader is ${seal.data.ha.leaderAddress}.`;
+function summarize(state: ClusterState): string | undefined {
+  const { seal, status } = state;
+  if (state.unreachable) return "The state of the cluster is unknown. To see it, open another member.";
+  if (lacksQuorum(state)) return "This node has no quorum, so it serves neither reads nor writes.";
+  if (!status.data || !knowsMembers(state))
+    return seal.data?.ha?.leaderAddress && `The leader is ${seal.data.ha.leaderAddress}.`;
+
   const leader = status.data.members.find((member) => member.leader && member.state);
   if (!leader) return "This node knows no leader, so it serves neither reads nor writes.";
-  const tolerance = failureTolerance(status.data);
+
+  const { successors, tolerance } = redundancy(status.data);
   const failures =
     tolerance > 0 ? `survives the loss of ${plural(tolerance, "voter")}` : "cannot survive the loss of a voter";
-  return `${leader.name} leads in term ${status.data.term}. The cluster ${failures}.`;
+  const reason = successors === 0 && status.data.members.length > 1 ? " No standby could take over." : "";
+  return `${leader.name} leads in term ${status.data.term}. The cluster ${failures}.${reason}`;
+}
+
+function describeNode(seal: SealStatus, state: ClusterState): ComponentChildren {
+  if (state.unreachable) return "Not responding";
+  if (seal.sealed) return "Sealed";
+  if (lacksQuorum(state)) return "Unsealed, without a quorum";
+
+  const activeSince = localTime(seal.ha?.activeSince);
+  if (!activeSince) return "Unsealed, standby";
+
+  return (
+    <>
+      Unsealed, and became active <Time value={activeSince} />
+    </>
+  );
 }
 
 function SealAndVersion({ seal, state }: { seal: SealStatus; state: ClusterState }) {
   const pending = seal.ha?.pendingClusterVersion ?? 0;
-  const activeSince = localTime(seal.ha?.activeSince);
   return (
     <div class="grid">
       <Card
@@ -61,18 +91,7 @@ function SealAndVersion({ seal, state }: { seal: SealStatus; state: ClusterState
               </>,
             ],
             [seal.recoverySeal ? "Recovery shares" : "Key shares", `${seal.threshold} of ${seal.shares} needed`],
-            [
-              "This node",
-              seal.sealed ? (
-                "Sealed"
-              ) : activeSince ? (
-                <>
-                  Unsealed, and became active <Time value={activeSince} />
-                </>
-              ) : (
-                "Unsealed, standby"
-              ),
-            ],
+            ["This node", describeNode(seal, state)],
           ]}
         />
       </Card>

@@ -1,10 +1,14 @@
 // Polls the state of the cluster. The parts load separately, so that an outage hides only those that need a leader.
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { loadCan } from "../../api/capabilities";
+import { orElse } from "../../api/errors";
 import { client } from "../../api/grpc";
+import { node } from "../../api/node";
 import { ClusterService, type GetClusterStatusResponse, type Member, MemberRole } from "../../gen/tenure/v1/cluster_pb";
 import { type Problem, SealService, type SealStatus } from "../../gen/tenure/v1/seal_pb";
+import { sleep } from "../../lib/async";
 import { type Loaded, useInterval, useLoad } from "../../lib/hooks";
+import { useStore } from "../../lib/store";
 import { type Metrics, parseMetrics } from "./metrics";
 
 export const STATUS_PATH = "sys/storage/raft/configuration";
@@ -13,6 +17,7 @@ export const POLL_MILLISECONDS = 3000;
 /** How much history the charts show. */
 const HISTORY_MILLISECONDS = 180_000;
 const TIMEOUT_MILLISECONDS = 10_000;
+const CAPABILITY_WAIT_MILLISECONDS = 1000;
 
 export const cluster = client(ClusterService);
 export const seals = client(SealService);
@@ -32,19 +37,29 @@ export interface Polled<T> extends Loaded<T | null> {
   history: readonly Observation<T>[];
 }
 
-/** Polls `load`. The data is null, and nothing is requested, if the token may not read `path`. */
+/** Returns false if the token may not read `path`. That check needs a quorum, so a slow one counts as true. */
+function mayRead(path: string): Promise<boolean> {
+  const checked = loadCan([path]).then(
+    (can) => can(path, "read"),
+    () => true,
+  );
+
+  return Promise.race([checked, sleep(CAPABILITY_WAIT_MILLISECONDS).then(() => true)]);
+}
+
+/** Polls `load`. The data is null, and polling stops, if the token may not read `path`. */
 function usePolled<T>(
   path: string | undefined,
   load: (options: { signal: AbortSignal; timeoutMs: number }) => Promise<T>,
 ): Polled<T> {
-  const allowed = useLoad(async () => path === undefined || (await loadCan([path]))(path, "read"), []).data;
+  const allowed = useMemo(async () => path === undefined || mayRead(path), []);
   const loaded = useLoad(
     async (signal) =>
-      allowed ? load({ signal, timeoutMs: TIMEOUT_MILLISECONDS }) : allowed === false ? null : undefined,
-    [allowed],
+      (await allowed) ? orElse(load({ signal, timeoutMs: TIMEOUT_MILLISECONDS }), null, "denied") : null,
+    [],
   );
   const [history, setHistory] = useState<Observation<T>[]>([]);
-  useInterval(() => allowed && loaded.error?.kind !== "denied" && loaded.reload(), POLL_MILLISECONDS);
+  useInterval(() => loaded.data !== null && loaded.reload(), POLL_MILLISECONDS);
   useEffect(() => {
     const [at, value] = [Date.now(), loaded.data];
     if (value)
@@ -58,6 +73,8 @@ export interface ClusterState {
   seal: Polled<SealStatus | undefined>;
   status: Polled<GetClusterStatusResponse>;
   active: Polled<ActiveNode>;
+  /** Whether the node that serves the page has stopped responding. The other fields are then out of date. */
+  unreachable: boolean;
   reload: () => void;
 }
 
@@ -68,12 +85,33 @@ export function useClusterState(): ClusterState {
     const { nodeId, text, problems } = await cluster.getActiveNodeMetrics({}, options);
     return { nodeId, problems, metrics: parseMetrics(text) };
   });
-  return { seal, status, active, reload: () => [seal, status, active].forEach((part) => part.reload()) };
+  const unreachable = useStore(node).unreachable || seal.error !== undefined;
+
+  // The page reports an unreachable node once, instead of above each part.
+  const quiet = <T>(part: Polled<T>): Polled<T> =>
+    unreachable && part.data !== undefined ? { ...part, error: undefined } : part;
+
+  return {
+    seal: quiet(seal),
+    status: quiet(status),
+    active: quiet(active),
+    unreachable,
+    reload: () => [seal, status, active].forEach((part) => part.reload()),
+  };
+}
+
+export function lacksQuorum({ seal, status }: ClusterState): boolean {
+  return Boolean(seal.data?.ha?.noQuorum || status.data?.withoutQuorum);
+}
+
+/** Returns whether the members' states are current. */
+export function knowsMembers({ unreachable, status }: ClusterState): boolean {
+  return !unreachable && !status.error;
 }
 
 /** Returns whether the active node's figures are current. During an outage, the request for them takes a while to fail. */
-export function reachesActiveNode({ seal, status, active }: ClusterState): boolean {
-  return !active.error && !status.data?.withoutQuorum && !seal.data?.ha?.noQuorum;
+export function reachesActiveNode(state: ClusterState): boolean {
+  return !state.unreachable && !state.active.error && !lacksQuorum(state);
 }
 
 /** Returns whether a member is the one that sent the status. Only that one reports its clock skew. */
@@ -86,9 +124,18 @@ export function lag({ committedIndex }: GetClusterStatusResponse, { state }: Mem
   return state && Math.max(0, Number(committedIndex - state.appliedIndex));
 }
 
-/** Returns how many more voters can fail before the quorum is lost. A sealed node still votes. */
-export function failureTolerance({ members }: GetClusterStatusResponse): number {
+/**
+ * Returns how many standbys could take over, and how many voters can fail before service stops. A sealed node counts
+ * toward the quorum, but cannot take over.
+ */
+export function redundancy({ members }: GetClusterStatusResponse): { successors: number; tolerance: number } {
   const voters = members.filter((member) => member.role === MemberRole.VOTER);
-  const available = voters.filter(({ state }) => state && !state.suspect && !state.diskStalled && !state.lagging);
-  return Math.max(0, available.length - Math.floor(voters.length / 2) - 1);
+  const voting = voters.filter(({ state }) => state && !state.suspect && !state.diskStalled && !state.lagging);
+  const unsealed = voting.filter(({ state }) => !state?.sealed);
+  const spareVotes = voting.length - Math.floor(voters.length / 2) - 1;
+
+  return {
+    successors: unsealed.filter((member) => !member.active).length,
+    tolerance: Math.max(0, Math.min(spareVotes, unsealed.length - 1)),
+  };
 }
