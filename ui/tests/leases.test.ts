@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
 import { control, field, gone, MARKUP, see, setHidden } from "./harness/browser";
+import { startPostgres } from "./harness/postgres";
 import { type Context, test } from "./harness/runner";
+import { Cluster } from "./harness/servers";
 
 const GRANT_POLICY = `path "sys/leases/grant/*" { capabilities = ["update"] }`;
 
@@ -88,4 +90,82 @@ test("leases: a member sees its own leases, and cannot revoke them", {}, async (
   await t.inspect(page, "leases-member");
   await page.goto(`${t.cluster.nodes[0].url}/ui/leases/reports`);
   await see(page, "Your token does not allow this");
+});
+
+test("leases: a revocation counts the server's leases, not the loaded rows", {}, async (t) => {
+  const [first = ""] = await Promise.all([1, 2, 3].map(() => grant(t, "counted/app")));
+  const page = await t.signIn(t.cluster.rootToken, `leases/${first}`);
+  await control(page, "Revoke counted/app/").click();
+  await see(page, "This revokes 3 leases");
+
+  // This token revokes the leases of all tokens, but lists only its own.
+  const token = await t.cluster.tokenWith(
+    "blind",
+    `${GRANT_POLICY}\npath "sys/leases/revoke-prefix/*" { capabilities = ["update", "sudo"] }`,
+  );
+  await grant(t, "counted/app", token);
+  const blind = await t.signIn(token, "leases");
+  await control(blind, "Revoke counted/app/").click();
+  await see(blind, "This revokes at least 1 lease");
+  await t.inspect(blind, "leases-revoke-partial");
+});
+
+test("leases: a new owner is found by name, and its leases expire with it", {}, async (t) => {
+  const page = await t.signIn(t.cluster.rootToken, "leases/capped");
+  await see(page, /^Live$/);
+  await page.getByRole("searchbox").fill("token-newcomer");
+  const owner = await t.cluster.tokenWith("newcomer", GRANT_POLICY, { ttl: "20m" });
+  const id = await grant(t, "capped/app", owner, "5m");
+
+  await control(page, `Renew ${nameOf(id)}`).click();
+  await field(page, "New TTL").fill("8h");
+  await control(page.getByRole("dialog"), "Renew").click();
+  await see(page, /Renewed for 8h, but it expires in 1\dm/);
+  await see(row(page, id), /^1\dm/);
+  await t.inspect(page, "leases-capped");
+
+  await t.cluster.write("auth/token/renew", { token: owner, increment: "3h30m" });
+  await control(page, "Refresh").click();
+  await see(row(page, id), "3h 29m");
+});
+
+test("leases: a revocation stays in progress while the database is down", {}, async (t) => {
+  const [cluster, postgres] = await Promise.all([Cluster.dev(t.cluster.binary), startPostgres()]);
+
+  try {
+    await cluster.write("sys/mounts/database", { type: "database" });
+    await cluster.write("database/config/shop", { ...postgres.connection, allowed_roles: ["app"] });
+    await cluster.write("database/roles/app", {
+      db_name: "shop",
+      creation_statements: [`CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}'`],
+    });
+    const policy = `path "database/creds/app" { capabilities = ["read"] }`;
+    const [departing, member] = [await cluster.tokenWith("app", policy), await cluster.tokenWith("app", policy)];
+    const issue = async (token: string) =>
+      (JSON.parse(await cluster.send("GET", "database/creds/app", undefined, token)) as { lease_id: string }).lease_id;
+    const [foreign, own] = [await issue(departing), await issue(member)];
+
+    const page = await t.signIn(cluster.rootToken, "leases", cluster.nodes[0]);
+    const memberPage = await t.signIn(member, "leases", cluster.nodes[0]);
+    for (const each of [page, memberPage]) await see(each, /^Live$/);
+    await postgres.close();
+    await cluster.write("auth/token/revoke", { token: departing });
+    await assert.rejects(cluster.write("sys/leases/revoke", { lease_id: own }));
+
+    for (const [each, id] of [
+      [page, foreign],
+      [memberPage, own],
+    ] as const) {
+      await see(row(each, id), "Revoking");
+      for (let list = 0; list < 2; list++) await each.waitForResponse("**/ListLeases");
+      assert.match(await row(each, id).innerText(), /Revoking/);
+    }
+    await t.inspect(page, "leases-revoking");
+
+    await cluster.write("sys/leases/revoke-force/database/creds/app");
+    await see(row(page, foreign), "Revoked");
+    await see(row(memberPage, own), "Revoked");
+  } finally {
+    await Promise.all([cluster.stop(), postgres.close()]);
+  }
 });

@@ -230,6 +230,7 @@ test("tokens: a member sees only its own token", {}, async (t) => {
   await control(page, "Tokens").first().click();
   await control(page, "Revoke").click();
   await see(page, "This includes your own token");
+  await see(page, "This revokes at least 1 token");
   await see(page, "this token's descendants are missing too");
   await field(page, "Type revoke to confirm").fill("revoke");
   await control(page.getByRole("dialog"), "Revoke").click();
@@ -344,4 +345,41 @@ test("tokens: a slow count is labelled as an estimate, and can be completed", {}
   await see(group, "1,100");
 
   await t.cluster.write("sys/leases/revoke-prefix/auth/token/create/counted", {});
+});
+
+test("tokens: a child expires with its parent, also after a renewal", {}, async (t) => {
+  const parent = await create(t, "short-lived", undefined, { ttl: "20m" });
+  const child = await create(t, "dependent", parent.client_token, { policies: ["default"], ttl: "5m" });
+  const soon = /^1\dm/;
+
+  const page = await t.admin(`tokens/${child.accessor}`);
+  await control(page, "Renew").click();
+  await field(page, "New TTL").fill("8h");
+  await control(page.getByRole("dialog"), "Renew").click();
+  await see(page, /Renewed for 8h, but it expires in 1\dm/);
+  await see(page.getByRole("main").getByRole("definition"), soon);
+  await t.inspect(page, "token-capped");
+
+  // The parent does not have this policy, so it is not in the list.
+  await t.cluster.write("sys/policies/acl/only-child", { policy: "# Empty." });
+  const admin = await create(t, "brief-admin", undefined, { policies: ["admin"], ttl: "20m" });
+  await create(t, "filtered", admin.client_token, { policies: ["only-child"], ttl: "8h" });
+  await see(row(await t.admin("tokens?policy=only-child"), "filtered"), soon);
+
+  await see((await t.signIn(child.client_token, "tokens")).locator(".account"), soon);
+});
+
+test("tokens: those of a disabled entity are marked", {}, async (t) => {
+  const credentials = { password: "a password for the test" };
+  await t.cluster.write("auth/userpass/users/suspended", credentials);
+  const { auth } = await t.cluster.write("auth/userpass/login/suspended", credentials);
+  const { entity_id } = (await t.cluster.write("auth/token/lookup", { token: auth.client_token })).data;
+  await t.cluster.write(`identity/entity/id/${String(entity_id)}`, { disabled: true });
+
+  const page = await t.admin("tokens?search=suspended");
+  await see(page.getByRole("row").filter({ hasText: "userpass-suspended" }), "Entity disabled");
+  await t.inspect(page, "tokens-disabled");
+  await page.getByRole("link", { name: "userpass-suspended" }).click();
+  await see(page, "every request with this token is denied");
+  await t.inspect(page, "token-disabled");
 });

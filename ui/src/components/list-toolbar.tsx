@@ -28,7 +28,7 @@ export function ListToolbar({ noun, searchLabel, search, onSearch, total, matche
           {plural(total, noun)}
           {!list.complete && " so far"}
         </span>
-        <LiveBadge watch={watch} />
+        <LiveBadge watch={watch} error={list.error} />
         <Button variant="quiet" icon="refresh" label="Refresh" onClick={list.reload} />
       </div>
     </div>

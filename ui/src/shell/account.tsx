@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 import { useCan } from "../api/capabilities";
 import { write } from "../api/http";
 import { homeNamespace, signOut } from "../api/session";
+import { useSessionExpiry } from "../api/session-expiry";
 import { refreshToken, renewToken, tokenInfo } from "../api/token";
 import { Badge, Button, SelectField } from "../components/controls";
 import { ConfirmDialog, Dialog } from "../components/dialog";
@@ -27,6 +28,7 @@ const THEMES = [
 
 function AccountDialog({ onClose }: { onClose: () => void }) {
   const info = useStore(tokenInfo);
+  const expiresAt = useSessionExpiry();
   const currentTheme = useStore(theme);
   const can = useCan(["auth/token/renew-self", "auth/token/revoke-self", SELF_ENROLL_PATH]);
   const renewal = useAction();
@@ -68,7 +70,7 @@ function AccountDialog({ onClose }: { onClose: () => void }) {
                 ))}
               </span>,
             ],
-            ["Expires in", <Countdown until={info.expiresAt} />],
+            ["Expires in", <Countdown until={expiresAt} />],
             info.accessor !== "" && ["Accessor", <code>{info.accessor}</code>],
           ]}
         />
@@ -98,6 +100,7 @@ function AccountDialog({ onClose }: { onClose: () => void }) {
 
 export function Account() {
   const info = useStore(tokenInfo);
+  const expiresAt = useSessionExpiry();
   const [open, setOpen] = useState(false);
   useInterval(refreshToken, LOOKUP_INTERVAL_MILLISECONDS);
   return (
@@ -106,9 +109,9 @@ export function Account() {
         <Icon name="user" />
         <span class="truncate">
           {info?.name ?? "Your session"}
-          {info?.expiresAt !== undefined && (
+          {expiresAt !== undefined && (
             <small>
-              <Countdown until={info.expiresAt} /> left
+              <Countdown until={expiresAt} /> left
             </small>
           )}
         </span>
@@ -122,14 +125,16 @@ export function Account() {
 /** Warns shortly before the token expires, which an active user sees only if it cannot be renewed any further. */
 export function ExpiryWarning() {
   const info = useStore(tokenInfo);
+  const expiresAt = useSessionExpiry();
   const now = useNow();
   const renewal = useAction();
-  if (info?.expiresAt === undefined || info.expiresAt - now > EXPIRY_WARNING_MILLISECONDS) return null;
+  if (!info || expiresAt === undefined || expiresAt - now > EXPIRY_WARNING_MILLISECONDS) return null;
   return (
     <Notice
       tone="warning"
       actions={
-        info.renewable && (
+        info.renewable &&
+        expiresAt === info.expiresAt && (
           <Button busy={renewal.busy} onClick={() => renewal.run(renewToken)}>
             Renew token
           </Button>

@@ -1,6 +1,13 @@
 import { useMemo } from "preact/hooks";
 import { Table } from "../../components/table";
-import { compareText } from "../../lib/format";
+import { compareText, plural } from "../../lib/format";
+
+/** How many objects a revocation covers. The count is not `exact` if the caller cannot list all of them. */
+export function Count({ count, noun, exact }: { count: number; noun: string; exact: boolean }) {
+  if (exact) return <strong>{plural(count, noun)}</strong>;
+
+  return <strong>{count > 0 ? `at least ${plural(count, noun)}` : `an unknown number of ${noun}s`}</strong>;
+}
 
 /** Summarizes what a revocation covers: each distinct name and how often it occurs, most frequent first. */
 export function Impact({ title, names }: { title: string; names: readonly string[] }) {

@@ -16,9 +16,10 @@ import { plural } from "../../lib/format";
 import { href, navigate, type Route } from "../../lib/router";
 import { useSearch } from "../../lib/search";
 import { useStore } from "../../lib/store";
+import { CapMark } from "./cap-mark";
 import "./leases.css";
 import { type LiveLeases, useLiveLeases } from "./live";
-import { buildTree, type Lease, type LeaseList, type LeaseNode, MAX_LEASES } from "./model";
+import { buildTree, type Lease, type LeaseList, type LeaseNode, leases, MAX_LEASES } from "./model";
 import { RenewDialog } from "./renew";
 import { RevokeLeases, revokePath } from "./revoke";
 
@@ -64,6 +65,15 @@ function OpenPrefix({ initial, onClose }: { initial: string; onClose: () => void
         </div>
       </Form>
     </Dialog>
+  );
+}
+
+function Expiry({ lease: { expiresAt, tokenExpiresAt, unlisted } }: { lease: Lease }) {
+  return (
+    <>
+      {unlisted && <span title="Its token may expire earlier">≤ </span>}
+      <Countdown until={expiresAt} /> {tokenExpiresAt !== undefined && <CapMark note="Expires with its token" />}
+    </>
   );
 }
 
@@ -118,18 +128,19 @@ function LeaseTree({ live, can }: { live: LiveLeases; can: Can }) {
     { title: "Owner", width: "26%", optional: true, cell: ({ lease }) => lease && owner(lease) },
     {
       title: "Expires in",
-      width: "100px",
+      width: "112px",
       cell: ({ lease }) =>
         lease &&
         (lease.ending ? (
           <Badge tone={lease.ending === "Revoking" ? "warning" : "danger"}>{lease.ending}</Badge>
         ) : (
-          <Countdown until={lease.expiresAt} />
+          <Expiry lease={lease} />
         )),
     },
     { title: "Actions", width: "98px", actions: true, cell: actions },
   ];
   const valid = (rows: readonly Lease[]) => rows.filter((lease) => !lease.ending).length;
+  const unnamed = live.rows.filter((lease) => lease.unlisted && !lease.ending && !lease.ownerName).length;
   const close = () => setDialog(undefined);
   return (
     <>
@@ -143,6 +154,17 @@ function LeaseTree({ live, can }: { live: LiveLeases; can: Can }) {
         list={live.list}
         watch={live.watch}
       />
+      {matches && unnamed > 0 && (
+        <Notice actions={<Button onClick={live.list.reload}>Refresh now</Button>}>
+          Until the next refresh, {plural(unnamed, "new lease")} cannot match by the name of the owner.
+        </Notice>
+      )}
+      {shown.some((lease) => lease.ending === "Revoking" && !lease.unlisted) && (
+        <Notice tone="warning">
+          A lease that is marked Revoking is no longer valid, but its credential still exists, and may work. The server
+          retries until the external service has removed it.
+        </Notice>
+      )}
       <Tree
         label="Leases"
         roots={roots}
@@ -164,13 +186,17 @@ function LeaseTree({ live, can }: { live: LiveLeases; can: Can }) {
           )
         }
       />
-      {dialog?.action === "revoke" && <RevokeLeases node={dialog.node} live={live} onClose={close} />}
+      {dialog?.action === "revoke" && <RevokeLeases node={dialog.node} onSettled={live.list.reload} onClose={close} />}
       {dialog?.action === "renew" && (
         <RenewDialog
           name="the lease"
-          request={[RENEW_PATH, { lease_id: dialog.node.path }]}
+          limitedBy="its token"
+          renew={async (increment) => {
+            const renewed = await leases.renewLease({ leaseId: dialog.node.path, increment });
+            return { leaseDuration: renewed.leaseDuration, limit: renewed.tokenExpireTime };
+          }}
           command={(increment) => cli("lease renew", { increment }, dialog.node.path)}
-          onRenewed={() => live.watch.status === "live" || live.list.reload()}
+          onRenewed={live.list.reload}
           onClose={close}
         />
       )}

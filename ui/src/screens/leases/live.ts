@@ -1,16 +1,21 @@
-// Keeps a list of leases current by applying the server's events to it.
-import { useMemo, useState } from "preact/hooks";
+// Keeps a list of leases current. Events apply at once, and the list is read again for the facts that they omit.
+import { useMemo, useRef, useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
-import { localTime } from "../../api/clock";
+import { orElse } from "../../api/errors";
 import { useWatch, type WatchState } from "../../api/grpc";
-import { type LeaseEvent, LeaseEventKind, type WatchResponse } from "../../gen/tenure/v1/lease_pb";
+import type { WatchResponse } from "../../gen/tenure/v1/lease_pb";
+import { mapLimited } from "../../lib/async";
 import { useInterval, useThrottled } from "../../lib/hooks";
 import { type Progressive, useProgressive } from "../../lib/progressive";
-import { type Lease, type LeaseList, leases, listLeases, MAX_LEASES, watchPath } from "./model";
+import { covers, type Lease, type LeaseList, leases, listLeases, toLease, watchPath } from "./model";
+import { LeaseTracker } from "./tracker";
 
 const RENDER_MILLISECONDS = 300;
-/** How long a lease stays in the list after it has ended. */
-const LINGER_MILLISECONDS = 30_000;
+/** The pauses between two lists. A token's renewal has no event, so even an idle list is read again. */
+const PAUSE_MILLISECONDS = { changed: 500, revoking: 3000, idle: 15_000 };
+/** A long list is read less often, because it burdens the server and its audit log. */
+const PAUSE_MILLISECONDS_PER_ROW = 5;
+const CONCURRENT_LOOKUPS = 4;
 
 export interface LiveLeases {
   list: Progressive<LeaseList>;
@@ -18,47 +23,47 @@ export interface LiveLeases {
   watch: WatchState;
 }
 
+/** Adds the caller's own leases that are still being revoked, which a list includes only with `sudo`. */
+async function withOwnRevocations(list: LeaseList, tracker: LeaseTracker, signal: AbortSignal): Promise<LeaseList> {
+  const missing = tracker.missingFrom(list).filter(({ id }) => !covers(list, id));
+  const found = await mapLimited(missing, CONCURRENT_LOOKUPS, ({ id }) =>
+    orElse(leases.lookupLease({ leaseId: id }, { signal }), undefined, "not-found", "denied"),
+  );
+
+  return { ...list, rows: [...list.rows, ...found.flatMap((each) => (each?.lease ? [toLease(each.lease)] : []))] };
+}
+
+function pauseFor(rows: readonly Lease[]): number {
+  const isRevoking = rows.some(({ ending }) => ending === "Revoking");
+  const state = rows.some(({ unlisted }) => unlisted) ? "changed" : isRevoking ? "revoking" : "idle";
+
+  return Math.max(PAUSE_MILLISECONDS[state], rows.length * PAUSE_MILLISECONDS_PER_ROW);
+}
+
 export function useLiveLeases(prefix: string): LiveLeases {
-  const list = useProgressive<LeaseList>((publish, signal) => listLeases(prefix, signal, publish), [prefix]);
-  const { byId, endedAt, ownerNames } = useMemo(() => {
-    const rows = list.data?.rows ?? [];
-    const ownerNames = new Map(rows.map((lease) => [lease.owner, lease.ownerName]));
-    return { byId: new Map(rows.map((lease) => [lease.id, lease])), endedAt: new Map<string, number>(), ownerNames };
-  }, [list.data]);
+  const tracker = useMemo(() => new LeaseTracker(), [prefix]);
+  /** When the last list arrived. Infinite while one is being read. */
+  const listedAt = useRef(Infinity);
+  const list = useProgressive<LeaseList>(
+    async (publish, signal) => {
+      listedAt.current = Infinity;
+      try {
+        return await withOwnRevocations(await listLeases(prefix, signal, publish), tracker, signal);
+      } finally {
+        listedAt.current = Date.now();
+      }
+    },
+    [prefix],
+  );
+
   const [version, setVersion] = useState(0);
   const changed = useThrottled(() => setVersion((previous) => previous + 1), RENDER_MILLISECONDS);
+  useMemo(() => list.data && tracker.adopt(list.data), [list.data]);
+  const rows = useMemo(() => tracker.rows, [tracker, list.data, version]);
   useInterval(() => {
-    for (const [id, time] of endedAt)
-      if (Date.now() - time > LINGER_MILLISECONDS && endedAt.delete(id) && byId.delete(id)) changed();
-  }, LINGER_MILLISECONDS / 6);
+    if (list.complete && !list.error && Date.now() - listedAt.current > pauseFor(rows)) list.reload();
+  }, PAUSE_MILLISECONDS.changed);
 
-  const end = (lease: Lease | undefined, kind: LeaseEventKind) => {
-    if (!lease || endedAt.has(lease.id)) return;
-    byId.set(lease.id, { ...lease, ending: kind === LeaseEventKind.EXPIRED ? "Expired" : "Revoked" });
-    endedAt.set(lease.id, Date.now());
-  };
-  const apply = ({ kind, subject, expireTime, ownerAccessor }: LeaseEvent) => {
-    if (subject.case === "prefix" || subject.case === "tokenAccessor") {
-      // The events of the individual leases follow only as they are deleted.
-      const isCovered = (lease: Lease) =>
-        subject.case === "prefix" ? lease.id.startsWith(`${subject.value}/`) : lease.owner === subject.value;
-      if (subject.case === "prefix" || ownerNames.has(subject.value))
-        for (const lease of byId.values()) if (isCovered(lease)) end(lease, kind);
-    } else if (subject.case === "leaseId") {
-      const [id, known] = [subject.value, byId.get(subject.value)];
-      if (kind !== LeaseEventKind.GRANTED && kind !== LeaseEventKind.RENEWED) end(known, kind);
-      else if (known || byId.size < MAX_LEASES) {
-        const lease = known ?? {
-          id,
-          owner: ownerAccessor,
-          ownerName: (ownerAccessor && ownerNames.get(ownerAccessor)) ?? "",
-        };
-        byId.set(id, { ...lease, expiresAt: localTime(expireTime), ending: undefined });
-        endedAt.delete(id);
-      }
-    }
-    changed();
-  };
   // Without sudo, the stream has only the caller's leases, so it cannot keep a wider list current.
   // The leases under auth/ stand for tokens, and have no events of their own.
   const can = useCan([watchPath(prefix)]);
@@ -69,9 +74,13 @@ export function useLiveLeases(prefix: string): LiveLeases {
   const watcher = {
     open: (resumeAt: bigint | undefined, signal: AbortSignal) =>
       leases.watch({ prefix, startRevision: resumeAt ?? (list.data?.revision ?? 0n) + 1n }, { signal }),
-    onMessage: (message: WatchResponse) => message.events.forEach(apply),
+    onMessage: ({ events }: WatchResponse) => {
+      for (const event of events) tracker.apply(event);
+      if (events.length > 0) changed();
+    },
     onReset: list.reload,
   };
-  const watch = useWatch(follows ? watcher : undefined, [list.data]);
-  return { list, watch, rows: useMemo(() => [...byId.values()], [byId, version]) };
+  const watch = useWatch(follows ? watcher : undefined, [prefix]);
+
+  return { list, watch, rows };
 }

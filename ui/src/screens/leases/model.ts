@@ -5,7 +5,7 @@ import { orElse } from "../../api/errors";
 import { client } from "../../api/grpc";
 import { read } from "../../api/http";
 import { omitsDescendants } from "../../api/namespaces";
-import { LeaseService, type LeaseSummary } from "../../gen/tenure/v1/lease_pb";
+import { type LeaseInfo, LeaseService, type LeaseSummary } from "../../gen/tenure/v1/lease_pb";
 import { compareText } from "../../lib/format";
 import { pages, type Publish } from "../../lib/progressive";
 
@@ -24,11 +24,15 @@ export interface Lease {
   /** The accessor of the owning token, unless that is a batch token. */
   owner: string;
   ownerName: string;
-  /** By this browser's clock, in milliseconds. */
+  /** By this browser's clock, in milliseconds. It is the token's expiry if that is earlier than the lease's. */
   expiresAt?: number;
+  /** Set if the owning token, or one of its ancestors, expires before the lease would. */
+  tokenExpiresAt?: number;
+  /** Set if an event changed the lease after the last list. Events omit the owner's name and expiry. */
+  unlisted?: boolean;
   /** Undefined if the lease is known only from an event. */
   renewable?: boolean;
-  /** Set if the lease is no longer valid. "Revoking" means that its credential still exists. */
+  /** Set if the lease is no longer valid. "Revoking" means that its credential may still exist. */
   ending?: "Revoked" | "Expired" | "Revoking";
 }
 
@@ -42,16 +46,21 @@ export interface LeaseList {
   descendantsOmitted: boolean;
 }
 
-function toLease({ leaseId, ownerAccessor, ownerDisplayName, expireTime, ttl, renewable }: LeaseSummary): Lease {
-  const ending = ttl && !expireTime ? "Revoking" : undefined;
+export function toLease(lease: LeaseSummary | LeaseInfo): Lease {
   return {
-    id: leaseId,
-    owner: ownerAccessor,
-    ownerName: ownerDisplayName,
-    expiresAt: localTime(expireTime),
-    renewable,
-    ending,
+    id: lease.leaseId,
+    owner: lease.ownerAccessor,
+    ownerName: lease.ownerDisplayName,
+    expiresAt: localTime(lease.tokenExpireTime ?? lease.expireTime),
+    tokenExpiresAt: localTime(lease.tokenExpireTime),
+    renewable: lease.renewable,
+    ending: lease.ttl && !lease.expireTime ? "Revoking" : undefined,
   };
+}
+
+/** Returns whether the list has the leases of all tokens at `path`, which is a lease's ID or a prefix. */
+export function covers({ coverage }: Pick<LeaseList, "coverage">, path: string): boolean {
+  return coverage.some((prefix) => prefix === "" || `${path}/`.startsWith(`${prefix}/`));
 }
 
 /**
@@ -105,6 +114,20 @@ export async function listLeases(
     }
   }
   return result();
+}
+
+/** Lists the valid leases under `prefix`, through whichever of it and its parents reveals the most. */
+export async function listValidLeases(prefix: string, signal: AbortSignal): Promise<LeaseList> {
+  const segments = prefix.split("/");
+  const scopes = segments.map((_, index) => segments.slice(0, index + 1).join("/")).toReversed();
+  const can = await loadCan(scopes.map(listPath));
+  const listable = scopes.filter((scope) => can(listPath(scope), "list"));
+  const scope = listable.find((each) => can(listPath(each), "sudo"));
+
+  const list = await (scope === undefined
+    ? listLeases("", signal).catch(() => listLeases(listable[0] ?? prefix, signal))
+    : listLeases(scope, signal));
+  return { ...list, rows: list.rows.filter(({ id, ending }) => !ending && id.startsWith(`${prefix}/`)) };
 }
 
 /** A lease, or a directory of leases. */

@@ -18,7 +18,7 @@ import { useAction, useLoad } from "../../lib/hooks";
 import { sameJson } from "../../lib/merge";
 import { href, navigate } from "../../lib/router";
 import { SLASHES_LIFTED, WILDCARDS_LIFTED } from "../generated/restrictions";
-import { CREATE_PATH as TOKEN_CREATE_PATH } from "../tokens/create";
+import { CREATE_PATH as TOKEN_CREATE_PATH } from "../tokens/creation";
 import { LIST_PATH as TOKEN_LIST_PATH } from "../tokens/model";
 import { DeletePolicy } from "./delete";
 import { type Draft, FIXED_POLICIES, hasSameContent, policies, policyPath, readPolicy } from "./model";

@@ -1,7 +1,9 @@
 // One token: its details, renewal and revocation, and its descendants.
+import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
 import { observeClock } from "../../api/clock";
+import { reportWarnings } from "../../api/reports";
 import { refreshToken, tokenInfo } from "../../api/token";
 import { Badge, Button } from "../../components/controls";
 import { Page } from "../../components/page";
@@ -12,7 +14,7 @@ import { useInterval, useLoad } from "../../lib/hooks";
 import { isWithin, pageNamespace } from "../../lib/namespace";
 import { href, hrefIn, navigate } from "../../lib/router";
 import { useStore } from "../../lib/store";
-import { RenewDialog } from "../leases/renew";
+import { type Increment, type Renewal, RenewDialog } from "../leases/renew";
 import { TokenFacts } from "./facts";
 import { useLiveTokens } from "./live";
 import { LookUpButton } from "./lookup";
@@ -36,8 +38,34 @@ function Descendants({ token, onEnded }: { token: TokenInfo; onEnded: () => void
   );
 }
 
+async function lookUp(accessor: string | undefined, signal?: AbortSignal): Promise<TokenInfo | undefined> {
+  if (accessor) checkAccessor(accessor);
+
+  const { token } = await (accessor
+    ? tokens.lookupAccessor({ accessor }, { signal })
+    : tokens.lookupSelf({}, { signal }));
+  observeClock(token ? [token] : []);
+  return token;
+}
+
+async function renew(accessor: string | undefined, increment: Increment): Promise<Renewal> {
+  const { auth } = await (accessor ? tokens.renewAccessor({ accessor, increment }) : tokens.renewSelf({ increment }));
+  reportWarnings(auth);
+  // The renewal has succeeded even if this lookup fails.
+  const renewed = await lookUp(accessor).catch(() => undefined);
+
+  return { leaseDuration: auth?.leaseDuration, limit: renewed?.ancestorExpireTime };
+}
+
+interface DetailProps {
+  accessor?: string;
+  description?: string;
+  /** Precedes the page's own actions. */
+  action?: ComponentChildren;
+}
+
 /** Shows the token with this accessor, or the caller's own if it is undefined. */
-export function TokenDetail({ accessor: requested, description }: { accessor?: string; description?: string }) {
+export function TokenDetail({ accessor: requested, description, action }: DetailProps) {
   const own = useStore(tokenInfo)?.accessor;
   const accessor = requested === own ? undefined : requested;
   const [renewPath, revokePath] = accessor
@@ -47,18 +75,7 @@ export function TokenDetail({ accessor: requested, description }: { accessor?: s
   const [dialog, setDialog] = useState<"renew" | "revoke">();
   // Separate from `token`, because the result must stay open after the token is revoked.
   const [entityToRevoke, setEntityToRevoke] = useState<string>();
-  const state = useLoad(
-    async (signal) => {
-      if (accessor) checkAccessor(accessor);
-
-      const { token } = await (accessor
-        ? tokens.lookupAccessor({ accessor }, { signal })
-        : tokens.lookupSelf({}, { signal }));
-      observeClock(token ? [token] : []);
-      return token;
-    },
-    [accessor],
-  );
+  const state = useLoad((signal) => lookUp(accessor, signal), [accessor]);
   useInterval(state.reload, POLL_MILLISECONDS);
   const token = state.data;
   const stored = token?.type === TokenType.SERVICE;
@@ -75,6 +92,7 @@ export function TokenDetail({ accessor: requested, description }: { accessor?: s
         <>
           {!accessor && <Badge tone="accent">Your token</Badge>}
           {token && !stored && <Badge>Batch</Badge>}
+          {token?.entityDisabled && <Badge tone="danger">Entity disabled</Badge>}
         </>
       }
       commands={[
@@ -82,27 +100,30 @@ export function TokenDetail({ accessor: requested, description }: { accessor?: s
         hasTree && can(LIST_PATH, "sudo") && ["Print its tree", cli("token tree", {}, token.accessor)],
       ]}
       actions={
-        token && (
-          <>
-            {!requested && <LookUpButton />}
-            {!isLocal && (
-              <Button href={hrefIn(token.namespacePath, "tokens", token.accessor)}>Open in its namespace</Button>
-            )}
-            {stored && isLocal && <Button href={href("leases", "", { search: token.accessor })}>Leases</Button>}
-            {(!accessor || (isLocal && can("sys/capabilities-accessor", "update"))) && (
-              <Button href={href("policies", "", { view: "access", accessor })}>Test access</Button>
-            )}
-            {token.renewable && can(renewPath, "update") && <Button onClick={() => setDialog("renew")}>Renew</Button>}
-            {isLocal && token.entityId !== "" && (
-              <RevokeEntityButton label="Revoke entity's tokens" onClick={() => setEntityToRevoke(token.entityId)} />
-            )}
-            {hasTree && can(revokePath, "update") && (
-              <Button icon="trash" onClick={() => setDialog("revoke")}>
-                Revoke
-              </Button>
-            )}
-          </>
-        )
+        <>
+          {action}
+          {token && (
+            <>
+              {!requested && <LookUpButton />}
+              {!isLocal && (
+                <Button href={hrefIn(token.namespacePath, "tokens", token.accessor)}>Open in its namespace</Button>
+              )}
+              {stored && isLocal && <Button href={href("leases", "", { search: token.accessor })}>Leases</Button>}
+              {(!accessor || (isLocal && can("sys/capabilities-accessor", "update"))) && (
+                <Button href={href("policies", "", { view: "access", accessor })}>Test access</Button>
+              )}
+              {token.renewable && can(renewPath, "update") && <Button onClick={() => setDialog("renew")}>Renew</Button>}
+              {isLocal && token.entityId !== "" && (
+                <RevokeEntityButton label="Revoke entity's tokens" onClick={() => setEntityToRevoke(token.entityId)} />
+              )}
+              {hasTree && can(revokePath, "update") && (
+                <Button icon="trash" onClick={() => setDialog("revoke")}>
+                  Revoke
+                </Button>
+              )}
+            </>
+          )}
+        </>
       }
     >
       <Async state={state}>
@@ -128,7 +149,8 @@ export function TokenDetail({ accessor: requested, description }: { accessor?: s
       {token && dialog === "renew" && (
         <RenewDialog
           name={token.displayName}
-          request={accessor ? [renewPath, { accessor }] : [renewPath, {}]}
+          limitedBy="an ancestor"
+          renew={(increment) => renew(accessor, increment)}
           command={(increment) => cli("token renew", { accessor, increment })}
           onRenewed={() => [state.reload, refreshToken].forEach((refresh) => refresh())}
           onClose={close}

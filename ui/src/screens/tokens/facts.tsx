@@ -1,4 +1,5 @@
 // The details of a token.
+import type { ComponentChildren } from "preact";
 import { localTime } from "../../api/clock";
 import { IdentityLink, useIdentityNames } from "../../components/identities";
 import { Card } from "../../components/page";
@@ -8,7 +9,25 @@ import { formatDuration } from "../../lib/format";
 import { namespaceLabel, pageNamespace, ROOT } from "../../lib/namespace";
 import { href } from "../../lib/router";
 import { PolicyLinks } from "../policies/links";
-import { roleOf } from "./model";
+import { effectiveExpiry, roleOf } from "./model";
+
+export interface Access {
+  policies: readonly string[];
+  identityPolicies: readonly string[];
+  confined: boolean;
+}
+
+/** Returns the entries of `Facts` that describe a token's policies. */
+export function policyFacts(
+  { policies, identityPolicies, confined }: Access,
+  show: (names: readonly string[]) => ComponentChildren,
+) {
+  return [
+    ["Policies", policies.length > 0 ? show(policies) : <span class="muted">None</span>],
+    identityPolicies.length > 0 && (["Identity policies", show(identityPolicies)] as const),
+    confined && (["Confined", "The policies of its entity restrict it, but grant it nothing"] as const),
+  ] as const;
+}
 
 export function TokenFacts({ token, linked }: { token: TokenInfo; linked: boolean }) {
   const names = useIdentityNames().entity;
@@ -36,15 +55,14 @@ export function TokenFacts({ token, linked }: { token: TokenInfo; linked: boolea
               </div>,
             ],
             (foreign || pageNamespace !== ROOT) && ["Namespace", namespaceLabel(token.namespacePath)],
-            ["Policies", <PolicyLinks names={token.policies} foreign={foreign} />],
-            token.identityPolicies.length > 0 && [
-              "Identity policies",
-              <PolicyLinks names={token.identityPolicies} foreign={foreign} />,
-            ],
-            token.confined && ["Confined", "The policies of its entity restrict it, but grant it nothing"],
+            ...policyFacts(token, (names) => <PolicyLinks names={names} foreign={foreign} />),
             ["Issued by", token.path],
             roleOf(token) !== "" && ["Role", roleOf(token)],
             token.entityId !== "" && ["Entity", <IdentityLink id={token.entityId} names={names} />],
+            token.entityDisabled && [
+              "Blocked",
+              "While the entity is disabled, every request with this token is denied",
+            ],
             token.boundCidrs.length > 0 && ["Networks", token.boundCidrs.join(", ")],
             metadata.length > 0 && ["Metadata", metadata],
           ]}
@@ -53,7 +71,13 @@ export function TokenFacts({ token, linked }: { token: TokenInfo; linked: boolea
       <Card title="Lifetime" flush>
         <Facts
           facts={[
-            ["Expires in", <Countdown until={localTime(token.expireTime)} />],
+            [
+              "Expires in",
+              <>
+                <Countdown until={effectiveExpiry(token)} />
+                {token.ancestorExpireTime && ", with an ancestor"}
+              </>,
+            ],
             ["Created", <Time value={localTime(token.issueTime) ?? NaN} />],
             token.lastRenewalTime !== undefined && [
               "Renewed",

@@ -1,16 +1,13 @@
 // The tokens screen: all trees at /ui/tokens, and one token at /ui/tokens/<accessor>.
 import { useCan } from "../../api/capabilities";
-import { homeNamespace } from "../../api/session";
 import { Badge, Button } from "../../components/controls";
 import { DescendantsNotice } from "../../components/descendants-notice";
 import { Page } from "../../components/page";
 import { Loading } from "../../components/states";
 import { cli } from "../../lib/command";
-import { useDraft } from "../../lib/drafts";
-import { pageNamespace } from "../../lib/namespace";
 import { href, type Route } from "../../lib/router";
 import { TokenCounts } from "./counts";
-import { CREATE_PATH, CreateToken } from "./create";
+import { CreateTokenButton } from "./create";
 import { TokenDetail } from "./detail";
 import { useLiveTokens } from "./live";
 import { LookUpButton } from "./lookup";
@@ -18,9 +15,8 @@ import { LIST_PATH } from "./model";
 import { GROUPINGS } from "./tally";
 import { TokenTree } from "./tree";
 
-function AllTokens({ policy, canCreate }: { policy?: string; canCreate: boolean }) {
+function AllTokens({ policy }: { policy?: string }) {
   const live = useLiveTokens({ policy });
-  const [creating, setCreating] = useDraft<true | undefined>("token dialog", () => undefined);
   return (
     <Page
       title="Tokens"
@@ -36,11 +32,7 @@ function AllTokens({ policy, canCreate }: { policy?: string; canCreate: boolean 
         <>
           <Button href={href("tokens", "", { by: "path" })}>Count tokens</Button>
           <LookUpButton />
-          {canCreate && (
-            <Button variant="primary" icon="plus" onClick={() => setCreating(true)}>
-              Create token
-            </Button>
-          )}
+          <CreateTokenButton policy={policy} onCreated={live.list.reload} />
         </>
       }
     >
@@ -48,21 +40,25 @@ function AllTokens({ policy, canCreate }: { policy?: string; canCreate: boolean 
         <DescendantsNotice subject="tokens" command={cli("token list", { recursive: true, policy })} />
       )}
       <TokenTree live={live} />
-      {creating && <CreateToken onClose={() => setCreating(undefined)} onCreated={live.list.reload} />}
     </Page>
   );
 }
 
 export function Tokens({ route }: { route: Route }) {
-  const can = useCan([LIST_PATH, CREATE_PATH]);
+  const can = useCan([LIST_PATH]);
+  const policy = route.query.get("policy") ?? undefined;
   if (route.path !== "") return <TokenDetail key={route.path} accessor={route.path} />;
   if (!can.ready) return <Loading />;
   if (!can(LIST_PATH, "sudo"))
-    return <TokenDetail description="Listing other tokens requires list and sudo on auth/token/accessors." />;
+    return (
+      <TokenDetail
+        description="Listing other tokens requires list and sudo on auth/token/accessors."
+        action={<CreateTokenButton policy={policy} />}
+      />
+    );
 
   const by = GROUPINGS.find((each) => each === route.query.get("by"));
   if (by) return <TokenCounts by={by} />;
 
-  const canCreate = can(CREATE_PATH, "update") && (homeNamespace() === pageNamespace || can(CREATE_PATH, "sudo"));
-  return <AllTokens policy={route.query.get("policy") ?? undefined} canCreate={canCreate} />;
+  return <AllTokens policy={policy} />;
 }

@@ -28,6 +28,7 @@ export interface LiveTokens {
   list: Progressive<TokenList>;
   forest: Forest;
   watch: WatchState;
+  isTooLongToPoll: boolean;
   /** Records that a token is no longer valid. */
   end: (accessor: string, ending: Ending) => void;
   /** Finds out whether a token whose countdown has run out was renewed. */
@@ -46,7 +47,8 @@ export function useLiveTokens(filter: TokenFilter): LiveTokens {
     () => buildForest([...(list.data?.rows ?? []), ...renewed.values()], endings),
     [list.data, version],
   );
-  useInterval(() => list.complete && forest.byAccessor.size <= POLL_ROWS_MAX && list.reload(), POLL_MILLISECONDS);
+  const isTooLongToPoll = forest.byAccessor.size > POLL_ROWS_MAX;
+  useInterval(() => list.complete && !isTooLongToPoll && list.reload(), POLL_MILLISECONDS);
 
   const end = (accessor: string, ending: Ending) => {
     if (!endings.get(accessor)?.withDescendants) endings.set(accessor, ending);
@@ -84,5 +86,5 @@ export function useLiveTokens(filter: TokenFilter): LiveTokens {
     };
     findToken(token.accessor).then(record, () => rechecked.delete(token));
   };
-  return { list, forest, watch, end, recheck };
+  return { list, forest, watch, isTooLongToPoll, end, recheck };
 }

@@ -8,7 +8,7 @@ import { ErrorNotice } from "../../components/states";
 import { CliCommand } from "../../components/values";
 import type { TokenInfo } from "../../gen/tenure/v1/token_pb";
 import { cli } from "../../lib/command";
-import { useAction } from "../../lib/hooks";
+import { useAction, useResult } from "../../lib/hooks";
 import { href } from "../../lib/router";
 import { TokenFacts } from "./facts";
 import { tokens } from "./model";
@@ -19,12 +19,9 @@ const LOOKUP_PATHS = [LOOKUP_PATH, "auth/token/lookup-accessor"];
 
 function LookUpDialog({ initial, onClose }: { initial: string; onClose: () => void }) {
   const [text, setText] = useState(initial);
-  const [found, setFound] = useState<TokenInfo>();
-  const [submitted, setSubmitted] = useState(initial);
-  const action = useAction();
+  const [found, setFound] = useResult<TokenInfo>([text]);
+  const action = useAction([text]);
   const lookUp = async () => {
-    setSubmitted(text);
-
     const { token } = await findPasted<{ token?: TokenInfo }>(text, ({ kind, value }) =>
       kind === "token" ? tokens.lookupToken({ token: value }) : tokens.lookupAccessor({ accessor: value }),
     );
@@ -62,7 +59,7 @@ function LookUpDialog({ initial, onClose }: { initial: string; onClose: () => vo
           autofocus
         />
         <CliCommand command={cli("write", {}, LOOKUP_PATH, "token=@token.txt")} />
-        {text === submitted && <ErrorNotice error={action.error} />}
+        <ErrorNotice error={action.error} />
         <div class="row end">
           <Button submit variant="primary" busy={action.busy}>
             Look up

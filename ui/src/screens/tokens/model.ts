@@ -3,7 +3,7 @@ import { localTime, observeClock } from "../../api/clock";
 import { orElse } from "../../api/errors";
 import { client } from "../../api/grpc";
 import { omitsDescendants } from "../../api/namespaces";
-import { TokenService, type TokenSummary } from "../../gen/tenure/v1/token_pb";
+import { type TokenInfo, TokenService, type TokenSummary } from "../../gen/tenure/v1/token_pb";
 import { compareText } from "../../lib/format";
 import { pages, type Publish } from "../../lib/progressive";
 
@@ -63,8 +63,9 @@ export interface TokenNode {
   token: TokenSummary;
   children: TokenNode[];
   descendants: number;
-  /** The token, or else the ancestor, that expires first. */
+  /** The token, or else the listed ancestor, that expires first. */
   expiresWith: TokenSummary;
+  expiresAt?: number;
   ending?: Ending;
 }
 
@@ -73,8 +74,9 @@ export interface Forest {
   byAccessor: Map<string, TokenNode>;
 }
 
-export function expiry(token: TokenSummary): number | undefined {
-  return localTime(token.expireTime);
+/** Returns when a token stops working, which is earlier than its own expiry if an ancestor expires first. */
+export function effectiveExpiry(token: TokenSummary | TokenInfo): number | undefined {
+  return localTime(token.ancestorExpireTime ?? token.expireTime);
 }
 
 function byNameAndAge({ token: left }: TokenNode, { token: right }: TokenNode): number {
@@ -91,6 +93,7 @@ export function buildForest(rows: Iterable<TokenSummary>, endings: ReadonlyMap<s
       children: [],
       descendants: 0,
       expiresWith: token,
+      expiresAt: effectiveExpiry(token),
       ending: endings.get(token.accessor),
     });
   }
@@ -99,8 +102,11 @@ export function buildForest(rows: Iterable<TokenSummary>, endings: ReadonlyMap<s
   const parentsFirst = [...roots.sort(byNameAndAge)];
   for (const parent of parentsFirst) {
     for (const child of parent.children.sort(byNameAndAge)) {
-      if ((expiry(parent.expiresWith) ?? Infinity) < (expiry(child.token) ?? Infinity))
-        child.expiresWith = parent.expiresWith;
+      // The parent's row is newer than the child's if it was found to be renewed.
+      const own = localTime(child.token.expireTime);
+      const isCapped = (parent.expiresAt ?? Infinity) < (own ?? Infinity);
+      child.expiresAt = isCapped ? parent.expiresAt : own;
+      if (isCapped) child.expiresWith = parent.expiresWith;
       if (parent.ending?.withDescendants) child.ending = parent.ending;
       parentsFirst.push(child);
     }

@@ -19,7 +19,7 @@ import { plural } from "../../lib/format";
 import { useLoad } from "../../lib/hooks";
 import { href } from "../../lib/router";
 import { useStore } from "../../lib/store";
-import { Impact } from "../leases/impact";
+import { Count, Impact } from "../leases/impact";
 import { MAX_TOKENS, tokens } from "./model";
 import { Namesakes } from "./namesakes";
 
@@ -233,9 +233,8 @@ function ConfirmRevocation({ id, name, run, onClose }: EntityDialogProps & { run
       {found && (
         <>
           <p>
-            It covers {!complete && "at least "}
-            <strong>{plural(found.tokens.length, "service token")}</strong>. Batch tokens cannot be listed, but are
-            revoked too.
+            It covers <Count count={found.tokens.length} noun="service token" exact={complete} />. Batch tokens cannot
+            be listed, but are revoked too.
           </p>
           <Impact title="Tokens" names={found.tokens.map((each) => each.displayName)} />
           <RelatedEntities response={found} isPreview />

@@ -7,10 +7,9 @@ import { ConfirmDialog } from "../../components/dialog";
 import { Async, Notice } from "../../components/states";
 import { toast } from "../../components/toast";
 import { cli } from "../../lib/command";
-import { plural } from "../../lib/format";
 import { useLoad } from "../../lib/hooks";
-import { Impact } from "../leases/impact";
-import { directoryOf, type Lease, listLeases } from "../leases/model";
+import { Count, Impact } from "../leases/impact";
+import { covers, directoryOf, type Lease, listLeases } from "../leases/model";
 import { LIST_PATH, listTokens, tokens } from "./model";
 
 export const REVOKE_PATH = "auth/token/revoke-accessor";
@@ -26,6 +25,8 @@ interface Target {
 interface Preview {
   tokens: readonly Target[];
   leases: readonly Lease[];
+  hasAllTokens: boolean;
+  hasAllLeases: boolean;
   /** Further reasons why the preview is incomplete. */
   gaps: string[];
 }
@@ -43,9 +44,12 @@ async function preview(token: Target, signal: AbortSignal): Promise<Preview> {
     !listed && "The leases could not be listed at all.",
     (tree?.truncated || listed?.truncated) && "There are too many tokens or leases to count them all.",
   ];
+  const hasAllTokens = tree?.truncated === false;
   return {
     tokens: ending,
     leases: listed?.rows.filter((lease) => accessors.has(lease.owner)) ?? [],
+    hasAllTokens,
+    hasAllLeases: hasAllTokens && listed?.truncated === false && covers(listed, "") && !listed.descendantsOmitted,
     gaps: gaps.filter((gap) => typeof gap === "string"),
   };
 }
@@ -66,7 +70,9 @@ export function RevokeToken({
   const revoke = async () => {
     const { warnings } = await (isOwn ? tokens.revokeSelf({}) : tokens.revokeAccessor({ accessor: token.accessor }));
     if (isOwn) return signOut(["Your token was revoked.", ...warnings].join("\n"));
-    toast([`Revoked ${token.displayName}.`, ...warnings].join(" "), warnings.length > 0 ? "warning" : "success");
+    const hadNoLeases = state.data?.hasAllLeases && state.data.leases.length === 0;
+    const pending = hadNoLeases ? "" : " Its credentials are removed in the background, as the Leases page shows.";
+    toast(`Revoked ${token.displayName}.${pending}`);
     onRevoked();
     // The session's token may have been a descendant.
     refreshToken();
@@ -87,8 +93,9 @@ export function RevokeToken({
         {(found) => (
           <>
             <p>
-              This revokes <strong>{plural(count, "token")}</strong> and{" "}
-              <strong>{plural(found.leases.length, "lease")}</strong> at once, and cannot be undone.
+              This revokes <Count count={count} noun="token" exact={found.hasAllTokens} /> and{" "}
+              <Count count={found.leases.length} noun="lease" exact={found.hasAllLeases} /> at once, and cannot be
+              undone.
             </p>
             {found.tokens.some((each) => each.accessor === own) && (
               <Notice tone="danger">This includes your own token, so you will be signed out.</Notice>

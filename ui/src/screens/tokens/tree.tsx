@@ -1,6 +1,7 @@
 // The searchable tree of tokens.
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
+import { localTime } from "../../api/clock";
 import { tokenInfo } from "../../api/token";
 import { Badge, Button } from "../../components/controls";
 import { IdentityLink, useIdentityNames, useLoadedNames } from "../../components/identities";
@@ -15,9 +16,10 @@ import { namespaceLabel, pageNamespace } from "../../lib/namespace";
 import { href } from "../../lib/router";
 import { useSearch } from "../../lib/search";
 import { useStore } from "../../lib/store";
+import { CapMark } from "../leases/cap-mark";
 import type { LiveTokens } from "./live";
 import { LookUpButton } from "./lookup";
-import { expiry, MAX_TOKENS, roleOf, type TokenNode } from "./model";
+import { MAX_TOKENS, roleOf, type TokenNode } from "./model";
 import { REVOKE_PATH, RevokeToken } from "./revoke";
 import "./tokens.css";
 
@@ -28,18 +30,13 @@ const CAP_NOTE_MILLISECONDS = 60_000;
 
 function Expiry({ node, recheck }: { node: TokenNode; recheck: LiveTokens["recheck"] }) {
   const now = useNow();
-  const until = expiry(node.expiresWith);
-  useEffect(() => void (until !== undefined && until < now && recheck(node.expiresWith)));
-  const capped = (expiry(node.token) ?? Infinity) - (until ?? Infinity) > CAP_NOTE_MILLISECONDS;
-  const note = `Expires with its ancestor ${node.expiresWith.displayName}`;
+  const { token, expiresWith, expiresAt: until } = node;
+  useEffect(() => void (until !== undefined && until < now && recheck(expiresWith)));
+  const capped = (localTime(token.expireTime) ?? Infinity) - (until ?? Infinity) > CAP_NOTE_MILLISECONDS;
+  const ancestor = expiresWith.ancestorExpireTime ? "an ancestor" : `its ancestor ${expiresWith.displayName}`;
   return (
     <>
-      <Countdown until={until} />{" "}
-      {capped && (
-        <span class="muted" role="img" aria-label={note} title={note}>
-          ↑
-        </span>
-      )}
+      <Countdown until={until} /> {capped && <CapMark note={`Expires with ${ancestor}`} />}
     </>
   );
 }
@@ -99,7 +96,8 @@ export function TokenTree({ live }: { live: LiveTokens }) {
       href={href("tokens", token.accessor)}
       title={`${token.displayName}, issued by ${token.path}`}
     >
-      {token.displayName} {token.accessor === own && <Badge tone="accent">You</Badge>}{" "}
+      {token.entityDisabled && <Badge tone="danger">Entity disabled</Badge>} {token.displayName}{" "}
+      {token.accessor === own && <Badge tone="accent">You</Badge>}{" "}
       {token.namespacePath !== pageNamespace && <Badge>{namespaceLabel(token.namespacePath)}</Badge>}{" "}
       {descendants > 0 && <small class="muted optional">{plural(descendants, "descendant")}</small>}
     </a>
@@ -132,7 +130,7 @@ export function TokenTree({ live }: { live: LiveTokens }) {
     },
     {
       title: "Expires in",
-      width: "96px",
+      width: "112px",
       cell: (node) =>
         node.ending ? <Badge tone="danger">{node.ending.label}</Badge> : <Expiry node={node} recheck={live.recheck} />,
     },
@@ -181,6 +179,11 @@ export function TokenTree({ live }: { live: LiveTokens }) {
               <Notice tone="warning">
                 Only {plural(MAX_TOKENS, "token")} are shown and searched. To narrow the list, open a token, or a
                 policy's tokens. To find their source, use Count tokens.
+              </Notice>
+            )}
+            {live.isTooLongToPoll && (
+              <Notice>
+                In a list of this size, only expiries and revocations are live. Refresh it to see new tokens.
               </Notice>
             )}
             {matches && !pending && unnamed > 0 && (
