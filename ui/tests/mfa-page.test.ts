@@ -199,11 +199,11 @@ testAlone("administrators enroll themselves before they save an enforcement", as
   await submit(page, "Create enforcement");
   await see(page, "at least one auth method, group or entity");
 
-  await fill(page, { "Auth method types 1": "userpass", "MFA method IDs 1": "phone" });
+  await fill(page, { "Auth method types 1": "userpass", "MFA method IDs 1": "phon" });
   await submit(page, "Create enforcement");
-  await see(page, "phone is not an ID");
+  await see(page, "phon is not an ID");
 
-  await fill(page, { "MFA method IDs 1": phone });
+  await fill(page, { "MFA method IDs 1": "phone" });
   await submit(page, "Create enforcement");
   await see(page, "This includes you.");
   await field(page, "Filter users").press("Enter");
@@ -216,6 +216,7 @@ testAlone("administrators enroll themselves before they save an enforcement", as
 
   await submit(page, "Save enforcement");
   await see(page, "Who is covered");
+  assert.deepEqual((await cluster.read(STAFF)).mfa_method_ids, [phone]);
   await control(page, "Enforcements").click();
   await see(row(page, "all userpass logins"), "phone");
   await t.inspect(page, "mfa-enforcements");
@@ -262,6 +263,31 @@ testAlone("the review reports what it could not read", async (t, cluster, phone)
     await control(page, "Save anyway").waitFor();
     assert.doesNotMatch(await page.getByRole("dialog").innerText(), /No user that|covered but not enrolled/);
   }
+});
+
+testAlone("the groups of a disabled auth method still cover users, and filter lists", async (t, cluster, phone) => {
+  const group = await enableSso(cluster);
+  await cluster.write("sys/policies/acl/reader", { policy: 'path "*" { capabilities = ["read", "list"] }' });
+  const ada = await addUser(cluster, "staff", "ada", ["reader"]);
+  const alias = { name: "ada", canonical_id: ada.entity_id, mount_accessor: await accessorOf(cluster, "sso") };
+  await cluster.write("identity/entity-alias", alias);
+  await logInWithSso(cluster, "ada", ["ops"]);
+
+  await cluster.write("sys/policies/acl/filtered", {
+    policy: `path "identity/entity/id/*" {
+      capabilities = ["read", "list"]
+      list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}"
+    }`,
+  });
+  await cluster.write(`identity/group/id/${group}`, { policies: ["filtered"] });
+  await cluster.send("DELETE", "sys/auth/sso");
+  await cluster.write(STAFF, { mfa_method_ids: [phone], identity_group_ids: [group] });
+  assert(lacksSecret(await logIn(cluster, "staff", "ada")));
+
+  const page = await t.signIn(ada.client_token, "mfa?tab=enforcements&item=staff", cluster.nodes[0]);
+  await see(row(page, "ada"), "Not enrolled");
+  await see(page, "Your policy filtered hides names");
+  assert.doesNotMatch(await page.getByRole("main").innerText(), /next login is covered/);
 });
 
 testAlone("thousands of entities take few requests, and a failed page is reported", async (t, cluster, phone) => {

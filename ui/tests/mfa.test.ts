@@ -4,6 +4,7 @@ import { execFileSync } from "node:child_process";
 import type { Page } from "playwright-core";
 import { chosenMethods, constraintsToPrompt, missingEnrollments } from "../src/screens/mfa/requirement";
 import { clipboard, control, declining, everythingIn, field, fill, gone, see, submit } from "./harness/browser";
+import { startDirectory } from "./harness/ldap-directory";
 import { CLIENT, startProvider } from "./harness/oidc-provider";
 import { type Context, MEMBER_PASSWORD, test } from "./harness/runner";
 import { until } from "./harness/servers";
@@ -72,6 +73,17 @@ async function verify(page: Page, method: string, code: string): Promise<void> {
   await submit(page, "Verify");
 }
 
+const setDisabled = (t: Context, entity: string, disabled: boolean): Promise<unknown> =>
+  t.cluster.write(`identity/entity/id/${entity}`, { disabled });
+
+/** Waits for the sign-in form to report an error that does not blame the mount path. */
+async function seeRejection(page: Page, reason: RegExp): Promise<void> {
+  await field(page, "Mount path").waitFor();
+  await see(page.getByRole("alert"), reason);
+
+  assert.doesNotMatch(await page.getByRole("alert").innerText(), /mount path/);
+}
+
 const isDrawn = (canvas: HTMLCanvasElement): boolean =>
   new Set(canvas.getContext("2d")?.getImageData(0, 0, canvas.width, canvas.height).data).size > 1;
 
@@ -138,9 +150,10 @@ test("mfa: users enroll themselves without listing methods, and an administrator
   await fill(page, { "MFA method": "tablet" });
   await t.inspect(page, "mfa-self");
   await submit(page, "Enroll");
-  const key = await copyKey(page);
+  await control(page, "Copy setup key").waitFor();
   await gone(field(page, "QR code"));
   assert.match(await declining(page, () => page.keyboard.press("Escape")), /cannot be shown again/);
+  const key = await copyKey(page);
   await submit(page, "Done");
 
   await enforce(t, "omar", entity, [method]);
@@ -231,10 +244,84 @@ test("mfa: an OIDC login satisfies two enforcements, one with a choice of method
     await fill(page, { "Code for backup": codeFor(backupKey) });
     await verify(page, "fob", codeFor(fobKey));
     await control(page, "database").waitFor();
+
+    await setDisabled(t, entity, true);
+    await see(page, "or its entity is disabled");
+    await control(page, "Continue to your provider").click();
+    await control(page, "Approve").click();
+    await seeRejection(page, /login denied/);
+    await t.inspect(page, "sign-in-disabled");
   } finally {
     provider.close();
     await t.cluster.send("DELETE", "sys/auth/guarded");
   }
+});
+
+test("mfa: an LDAP login needs a code through its group, and fails for a disabled entity", {}, async (t) => {
+  const directory = await startDirectory();
+  await t.cluster.write("sys/auth/ldap", { type: "ldap" });
+
+  try {
+    await t.cluster.write("auth/ldap/config", directory.config);
+    const entity = await createEntity(t, "zoë", "ldap");
+    const { accessor } = await t.cluster.read("sys/auth/ldap");
+    const { id } = (await t.cluster.write("identity/group", { name: "directory-ops", type: "external" })).data;
+    await t.cluster.write("identity/group-alias", { name: "ops", canonical_id: id, mount_accessor: accessor });
+    const method = await createMethod(t, "watch");
+    await t.cluster.write(`${ENFORCEMENTS}/directory`, { mfa_method_ids: [method], identity_group_ids: [id] });
+
+    const page = await t.visit(VIEW);
+    const logIn = async (): Promise<void> => {
+      await control(page, "LDAP").click();
+      await fill(page, { Username: "zoë", Password: "user-password" });
+      await submit(page, "Sign in");
+    };
+
+    await logIn();
+    await see(page.getByRole("alert"), "not enrolled in watch");
+    await submit(page, "Back to sign-in");
+
+    // The entity is disabled between the two steps, and then before the first.
+    const key = await enroll(t, entity, method);
+    await logIn();
+    await field(page, "Code for watch").waitFor();
+    await setDisabled(t, entity, true);
+    await verify(page, "watch", codeFor(key));
+    await seeRejection(page, /no longer valid/);
+
+    // The server does not confirm that a disabled entity's password is correct.
+    await logIn();
+    await seeRejection(page, /invalid (credentials|username)/i);
+
+    await setDisabled(t, entity, false);
+    await logIn();
+    await verify(page, "watch", codeFor(key, "30 seconds"));
+    await control(page, "database").waitFor();
+
+    const token = (await page.evaluate(() => sessionStorage.getItem("tenure.token"))) ?? "";
+    await setDisabled(t, entity, true);
+    const other = await t.visit(VIEW);
+    await control(other, "Token").click();
+    await fill(other, { Token: token });
+    await submit(other, "Sign in");
+    await see(other.getByRole("alert"), "disabled");
+  } finally {
+    directory.close();
+    await t.cluster.send("DELETE", "sys/auth/ldap");
+  }
+});
+
+test("mfa: a new secret is labeled with the entity's name, and Done asks first", {}, async (t) => {
+  await createUser(t, "rosa");
+  await createMethod(t, "labeled");
+
+  const page = await t.admin("identity?item=mfa-rosa");
+  await control(page, "Manage MFA").click();
+  await field(page, "MFA method").selectOption("labeled");
+  await submit(page, "Enroll");
+  await control(page, "Reveal URL").click();
+  assert.match(await declining(page, () => submit(page, "Done")), /cannot be shown again/);
+  await see(page, "otpauth://totp/Acme:mfa-rosa?");
 });
 
 test("mfa: generated forms keep a method's settings, and ask before an enforcement loses a target", {}, async (t) => {

@@ -107,7 +107,8 @@ export function signOut(notice = ""): void {
 }
 
 function dropToken(token: string): void {
-  if (token === session.value?.token) endSession("Your token has expired or was revoked. Sign in again.");
+  if (token === session.value?.token)
+    endSession("Your token has expired or was revoked, or its entity is disabled. Sign in again.");
 }
 
 /** Ends the session in every tab if `token`, which the server rejected, is still its token. */

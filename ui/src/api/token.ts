@@ -117,7 +117,8 @@ export async function signIn(
   if (!/^[\x21-\x7e]+$/.test(token))
     throw new ApiError("invalid", "A token consists of printable ASCII characters, without spaces.");
   const lookup = await orElse(lookUp(token), null, "unauthenticated");
-  if (lookup === null) throw new ApiError("invalid", "The token is unknown, expired or revoked.");
+  if (lookup === null)
+    throw new ApiError("invalid", "The token is unknown, expired or revoked, or its entity is disabled.");
   const validity = lookup ? "valid" : await checkToken(token);
   if (validity !== "valid")
     throw new ApiError(

@@ -17,6 +17,7 @@ import { useUnsavedWarning } from "../../lib/router";
 import { type Enforcement, TARGET_FIELDS, toEnforcement } from "../mfa/coverage";
 import { DeleteNamespace } from "../namespaces/delete";
 import { childPath } from "../namespaces/model";
+import { resolveMethodNames } from "../mfa/methods";
 import type { Backend } from "./backend";
 import {
   type Change,
@@ -122,6 +123,16 @@ async function findEnforcement(
   return enforcement;
 }
 
+/** Replaces the names of MFA methods with their IDs. */
+function withMethodIds(changes: Change[]): Promise<Change[]> {
+  const resolve = async (change: Change): Promise<Change> =>
+    change.field.name === "mfa_method_ids" && Array.isArray(change.after)
+      ? { ...change, after: await resolveMethodNames(change.after.map(String)) }
+      : change;
+
+  return Promise.all(changes.map(resolve));
+}
+
 /** Rereads the object and sends the request, unless it would lose more than `accepted`. Returns those losses. */
 async function submit(
   props: Props,
@@ -139,7 +150,7 @@ async function submit(
       "Someone else deleted this object, or your token can no longer read it. Nothing was saved.",
     );
   const replaces = target?.replaces ?? false;
-  const { entries, ...plan } = planWrite(operation, changes, latest, replaces);
+  const { entries, ...plan } = planWrite(operation, await withMethodIds(changes), latest, replaces);
   const redacted = entries.find(
     ([field, value]) =>
       isSensitive(field) &&

@@ -21,6 +21,18 @@ interface Group {
   member_group_ids: string[] | null;
 }
 
+interface PolicyHolder {
+  policies?: string[] | null;
+  /** An entity's direct and inherited groups. */
+  group_ids?: string[] | null;
+}
+
+interface Lookup {
+  policies?: string[];
+  identity_policies?: string[];
+  entity_id?: string;
+}
+
 const pathsOf = (mounts: Mount[]): string => abbreviate(mounts.map(({ path }) => `auth/${path}`));
 
 export class LoadedDirectory implements Directory {
@@ -176,22 +188,33 @@ export class LoadedDirectory implements Directory {
       this.gaps.push("The node is too old to report enrollments.");
   }
 
+  /** Returns the policies of the token's entity and groups. A lookup omits those that only restrict the token. */
+  private async readEntityPolicies(id: string): Promise<string[]> {
+    const readHolder = (path: string) =>
+      orElse(read<PolicyHolder>(path, { signal: this.signal, namespace: homeNamespace() }), undefined, "denied");
+
+    const entity = await readHolder(`identity/entity/id/${id}`);
+    const groups = await mapLimited(entity?.group_ids ?? [], CONCURRENT_READS, (group) =>
+      readHolder(`identity/group/id/${group}`),
+    );
+
+    const holders = [entity, ...groups];
+    if (holders.includes(undefined)) {
+      this.hasAllEntities = false;
+      this.gaps.push("Your token cannot read your entity or its groups, whose policies may hide users from lists.");
+    }
+
+    return holders.flatMap((holder) => holder?.policies ?? []);
+  }
+
   /** A filtered list looks complete, so only the token's policies can reveal it. */
   private async checkListFilters(): Promise<void> {
     const { signal } = this;
-    interface Lookup {
-      policies?: string[];
-      identity_policies?: string[];
-      confined?: boolean;
-    }
     const token = await orElse(read<Lookup>("auth/token/lookup-self", { signal }), undefined, "denied");
-    const names = new Set([...(token?.policies ?? []), ...(token?.identity_policies ?? [])]);
-    if (names.has("root")) return;
+    if (!token || token.policies?.includes("root")) return;
 
-    if (token?.confined) {
-      this.hasAllEntities = false;
-      this.gaps.push("Your token is confined, so the policies of its entity may hide users from lists.");
-    }
+    const inherited = token.entity_id ? await this.readEntityPolicies(token.entity_id) : [];
+    const names = new Set([...(token.policies ?? []), ...(token.identity_policies ?? []), ...inherited]);
 
     await mapLimited([...names], CONCURRENT_READS, async (name) => {
       const request = read<{ policy: string }>(`sys/policies/acl/${name}`, { signal, namespace: homeNamespace() });

@@ -10,8 +10,9 @@ import { Async, ErrorNotice, Notice } from "../../components/states";
 import { toast } from "../../components/toast";
 import { CliCommand } from "../../components/values";
 import { cli } from "../../lib/command";
+import { useUnsavedWarning } from "../../lib/guard";
 import { useAction, useLoad } from "../../lib/hooks";
-import { href, useUnsavedWarning } from "../../lib/router";
+import { href } from "../../lib/router";
 import { loadMethods, type MethodOption, METHODS_PATH } from "./methods";
 import { type TotpSecret, TotpSecretDialog } from "./secret";
 
@@ -85,7 +86,7 @@ export function EnrollmentDialog({ entity, preferred = "", onClose }: Enrollment
   const [input, setInput] = useState(preferred);
   const [secret, setSecret] = useState<TotpSecret>();
   const [removing, setRemoving] = useState(false);
-  const action = useAction();
+  const action = useAction([input]);
   useUnsavedWarning(action.busy, "An MFA secret is being created, and it cannot be shown later. Discard it?");
 
   const listed = methods.data?.find(([id]) => id === input) ?? methods.data?.[0];
@@ -128,7 +129,7 @@ export function EnrollmentDialog({ entity, preferred = "", onClose }: Enrollment
   );
 
   return (
-    <Dialog title={entity ? `MFA for ${entity.name}` : "Set up MFA"} onClose={() => action.busy || onClose()}>
+    <Dialog title={entity ? `MFA for ${entity.name}` : "Set up MFA"} busy={action.busy} onClose={onClose}>
       <Async state={methods}>
         {(options) =>
           options?.length === 0 ? (

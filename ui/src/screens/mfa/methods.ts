@@ -1,6 +1,7 @@
 // Lists MFA methods by name.
 import { ApiError, orElse } from "../../api/errors";
 import { list } from "../../api/http";
+import { isIdentityId } from "../../api/identities";
 import { namespaceLabel, pageNamespace } from "../../lib/namespace";
 
 export const METHODS_PATH = "identity/mfa/method/totp/";
@@ -25,6 +26,13 @@ export async function loadMethods(signal?: AbortSignal): Promise<MethodOption[] 
   });
 
   return options.sort(([, a], [, b]) => a.localeCompare(b));
+}
+
+/** Replaces each exact name of a method with its ID, and keeps all other values. */
+export async function resolveMethodNames(values: readonly string[]): Promise<string[]> {
+  const methods = values.every(isIdentityId) ? null : await loadMethods();
+
+  return values.map((value) => methods?.find(([, label]) => label === value)?.[0] ?? value);
 }
 
 /** Throws if a method has this name, because creating another would replace its settings. */

@@ -3,6 +3,7 @@ import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { ApiError, toApiError } from "../../api/errors";
 import { client, inNamespace } from "../../api/grpc";
+import { reportWarnings } from "../../api/reports";
 import { Button, Form, SelectField, TextField } from "../../components/controls";
 import { ErrorNotice, Notice } from "../../components/states";
 import { AuthService } from "../../gen/tenure/v1/auth_pb";
@@ -36,6 +37,7 @@ async function validate(
     inNamespace(namespace),
   );
 
+  reportWarnings(auth);
   return auth?.clientToken;
 }
 

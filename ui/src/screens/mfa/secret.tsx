@@ -1,11 +1,10 @@
 // Shows a new TOTP secret, which the server returns only once.
 import type { ComponentChildren } from "preact";
-import { Button } from "../../components/controls";
-import { Dialog } from "../../components/dialog";
+import { CloseButton, Dialog } from "../../components/dialog";
 import { QrCode } from "../../components/qr-code";
 import { Notice } from "../../components/states";
 import { Facts, SecretValue } from "../../components/values";
-import { useUnsavedWarning } from "../../lib/router";
+import { useUntaken } from "../../lib/guard";
 
 const DISCARD_QUESTION = "The MFA secret cannot be shown again. Close it?";
 
@@ -24,15 +23,16 @@ interface Props {
 }
 
 export function TotpSecretDialog({ secret: { url, barcode }, owner, onClose }: Props): ComponentChildren {
-  useUnsavedWarning(true, DISCARD_QUESTION);
-
   const query = new URL(url).searchParams;
+  const key = query.get("secret") ?? "";
+  const untaken = useUntaken([key]);
   const settings = `${query.get("algorithm") ?? "SHA1"}, ${query.get("digits") ?? 6} digits, every ${query.get("period") ?? 30} seconds`;
 
   return (
     <Dialog
       title={owner ? `MFA secret of ${owner}` : "Your MFA secret"}
-      onClose={() => confirm(DISCARD_QUESTION) && onClose()}
+      unsaved={untaken && DISCARD_QUESTION}
+      onClose={onClose}
     >
       <Notice tone="warning">
         Add this secret to {owner ? "the user's" : "your"} authenticator app now. It is shown only once.
@@ -40,15 +40,13 @@ export function TotpSecretDialog({ secret: { url, barcode }, owner, onClose }: P
       {barcode && <QrCode png={barcode} />}
       <Facts
         facts={[
-          ["Setup key", <SecretValue name="setup key" value={query.get("secret") ?? ""} />],
+          ["Setup key", <SecretValue name="setup key" value={key} />],
           ["Settings", settings],
           ["URL", <SecretValue name="URL" value={url} />],
         ]}
       />
       <div class="row end">
-        <Button variant="primary" onClick={onClose}>
-          Done
-        </Button>
+        <CloseButton primary>Done</CloseButton>
       </div>
     </Dialog>
   );
