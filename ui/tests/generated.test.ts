@@ -1,10 +1,9 @@
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
-import type { Page, Route } from "playwright-core";
+import type { Route } from "playwright-core";
 import { CATALOG, shapeOf } from "../src/screens/generated/catalog";
 import { type OpenApi, operations } from "../src/screens/generated/openapi";
 import {
-  clipboard,
   commandIn,
   control,
   declining,
@@ -17,13 +16,8 @@ import {
   submit,
   tab,
 } from "./harness/browser";
+import { copy } from "./harness/forms";
 import { test } from "./harness/runner";
-
-async function copy(page: Page, name: string): Promise<string> {
-  await control(page, `Copy ${name}`).click();
-  await control(page, "Copied").first().waitFor();
-  return clipboard(page);
-}
 
 test("forms: a transit engine is enabled, encrypts and decrypts", { quick: true }, async (t) => {
   const page = await t.admin("engines");
@@ -200,7 +194,7 @@ test("forms: a CA issues and revokes a certificate, and editing a role resets no
   const held = new Promise<Route>((resolve) => void page.route("**/pki/issue/web", resolve, { times: 1 }));
   await submit(page, "Issue certificate");
   const issuing = await held;
-  assert.match(await declining(page, () => tab(page, "Details")), /still being issued/);
+  assert.match(await declining(page, () => tab(page, "Details")), /still in progress/);
   await issuing.fallback();
   assert.equal(new X509Certificate(await copy(page, "certificate")).subject.includes("CN=www.example.com"), true);
   assert.doesNotMatch(await everythingIn(page), /PRIVATE KEY/);
@@ -210,10 +204,10 @@ test("forms: a CA issues and revokes a certificate, and editing a role resets no
     () => submit(page, "Issue certificate"),
     () => control(page, "Sign out").click(),
   ]) {
-    assert.match(await declining(page, leave), /private key/);
+    assert.match(await declining(page, leave), /cannot be shown again/);
   }
   assert.match(await copy(page, "private_key"), /PRIVATE KEY/);
-  await gone(page.getByText("It is shown only once"));
+  await gone(page.getByText("shown only once"));
   await control(page, "pki").click();
   await tab(page, "Certificates");
   await page.getByRole("row", { name: "www.example.com" }).waitFor();

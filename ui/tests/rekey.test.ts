@@ -54,7 +54,7 @@ test("rekey: shares take effect once they are shown, and are not discarded uncop
     await submit(page, "Write");
     await see(page, "The new shares are in effect.");
     await t.inspect(page, "rekey");
-    assert.match(await declining(page, () => control(page, "Policies").click()), /every new key share/);
+    assert.match(await declining(page, () => control(page, "Policies").click()), /cannot be shown again/);
 
     await control(page, "Copy keys").click();
     await assertUnseals(cluster, await clipboard(page));

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
 import { commandIn, control, everythingIn, field, fill, gone, MARKUP, see, submit, tab } from "./harness/browser";
+import { fact } from "./harness/forms";
 import { type Postgres, startPostgres } from "./harness/postgres";
 import { type Context, test } from "./harness/runner";
 import { until } from "./harness/servers";
@@ -23,9 +24,6 @@ async function withDatabase(t: Context, mount: string, steps: (database: Postgre
     await t.cluster.send("DELETE", `sys/mounts/${mount}`).finally(database.close);
   }
 }
-
-const fact = (page: Page, name: string) =>
-  page.locator(".facts > div", { has: page.locator("dt").getByText(name, { exact: true }) }).locator("dd");
 
 async function save(page: Page): Promise<void> {
   await submit(page, "Save");
@@ -140,7 +138,7 @@ test("static roles: a second user is added, and a rotation warns of the previous
 
     await tab(page, "Rotate password");
     await submit(page, "Rotate password");
-    await see(page.getByRole("region", { name: "Result" }).locator(".notice.warning"), /previous/);
+    await see(page.locator(".reports"), /previous/);
     await t.inspect(page, "static-role-rotated");
 
     await tab(page, "Details");

@@ -27,6 +27,7 @@ function callsOf(backend: Backend, section: Section): Call[] {
     ...tasks,
     callOf(backend, { path: section.list, method: "LIST" }),
     ...readAndWrite(section.item),
+    callOf(backend, { path: section.item, method: "DELETE" }),
     ...(section.itemTasks ?? []).map((task) => callOf(backend, task)),
   ];
 }

@@ -13,6 +13,8 @@ export interface Task {
   /** POST by default. */
   method?: Operation["method"];
   fields?: string;
+  /** A field that the form requires, although the server does not. */
+  required?: string;
   danger?: boolean;
   /** Of a setting: only its tasks change it. */
   readOnly?: boolean;
@@ -35,6 +37,8 @@ export interface Collection {
   fields?: string;
   /** The fields of an item to show in the list. */
   columns?: string;
+  /** The items are certificates. They are shown by name and expiry, and not by their key. */
+  certificates?: boolean;
   /** Adds the aliases to a list of entities, or the entity or group to a list of aliases. */
   people?: "entities" | "aliases";
   /** Shows MFA methods by name, or adds the people whom an enforcement covers. */
@@ -82,6 +86,12 @@ const configuration = (path: string, fields?: string): Settings => ({
   settings: [{ title: "Configuration", path, fields }],
 });
 const invalid = (text: string): Status => ({ text, tone: "danger", isInvalid: true });
+const certificateStatus = (certificate: Record<string, unknown>): Status | undefined =>
+  certificate.revocation_time
+    ? invalid("Revoked")
+    : Date.parse(String(certificate.not_after)) < Date.now()
+      ? invalid("Expired")
+      : undefined;
 const credentials: Task = { title: "Generate credentials", path: "creds/*", method: "GET" };
 
 const jwt = [
@@ -153,12 +163,8 @@ export const CATALOG: Record<string, Section[]> = {
       list: "certs/detailed/",
       item: "cert/*",
       columns: "common_name not_after",
-      status: (certificate) =>
-        certificate.revocation_time
-          ? invalid("Revoked")
-          : Date.parse(String(certificate.not_after)) < Date.now()
-            ? invalid("Expired")
-            : undefined,
+      certificates: true,
+      status: certificateStatus,
       itemTasks: [{ title: "Revoke", path: "revoke", fields: "serial_number", danger: true }],
       tasks: [{ title: "Tidy", path: "tidy", fields: "tidy_cert_store tidy_revoked_certs safety_buffer" }],
     },
@@ -169,13 +175,16 @@ export const CATALOG: Record<string, Section[]> = {
       item: "issuer/*",
       create: false,
       fields: "issuer_name usage",
-      columns: "issuer_name is_default",
+      columns: "common_name not_after is_default",
+      certificates: true,
+      status: certificateStatus,
       itemTasks: [{ title: "Sign intermediate", path: "issuer/*/sign-intermediate", fields: "csr common_name ttl" }],
       tasks: [
         {
           title: "Generate root",
           path: "root/generate/{internal|exported|existing}",
           fields: "common_name issuer_name ttl key_type",
+          required: "common_name",
         },
         {
           title: "Generate intermediate CSR",
@@ -335,7 +344,8 @@ export const CATALOG: Record<string, Section[]> = {
       fields: "policies metadata disabled",
       columns: "policies id",
       people: "entities",
-      tasks: [{ title: "Merge entities", path: "entity/merge" }],
+      status: (entity) => (entity.disabled ? { text: "Disabled", tone: "danger" } : undefined),
+      tasks: [{ title: "Merge entities", path: "entity/merge", danger: true }],
     },
     {
       title: "Groups",

@@ -20,18 +20,21 @@ import { checkNewMethod } from "../mfa/methods";
 import { useEnforcementColumns } from "../mfa/references";
 import { type Call, useAllowed } from "./access";
 import type { Collection } from "./catalog";
+import { certificateName } from "./certificate";
 import { Brief } from "./data-view";
 import { useDetails } from "./details";
-import type { Change } from "./edits";
+import type { Change, Data } from "./edits";
 import { type Outcome, reportSaved } from "./execute";
 import { commandFor, label, plainText } from "./field-values";
 import { useIdentityRows } from "./identity-rows";
 import { OperationForm } from "./operation-form";
 import type { Operation } from "./openapi";
+import { Result } from "./result";
 import { servedUser, usersOf } from "./rotation";
 import { NextRotation } from "./rotation-view";
+import { useShownOnce } from "./shown-once";
 import { slug, type TabContext } from "./tab-context";
-import { callOf, parametersOf, Result } from "./task";
+import { callOf, parametersOf } from "./task";
 
 interface Props {
   tab: TabContext;
@@ -46,7 +49,7 @@ export function createCall({ tab, collection }: Props): Call {
 
 export function NewItem({ tab, collection, operation }: Props & { operation: Operation }) {
   const { backend, link } = tab;
-  const [created, setCreated] = useState<{ outcome: Outcome; name: string }>();
+  const { outcome: created, untaken, keep } = useShownOnce(operation, backend.path(operation));
   // Most endpoints create or update, and this form must not overwrite.
   const check = async ([name]: string[], changes: Change[]) => {
     if (collection.mfa === "methods")
@@ -57,22 +60,20 @@ export function NewItem({ tab, collection, operation }: Props & { operation: Ope
     if (existing === "unknown") await confirmBlindWrite(path);
     else if (existing) throw new ApiError("invalid", `The ${collection.noun} ${name} already exists.`);
   };
+  const linkTo = ({ parameters, response }: Outcome) =>
+    link({ item: parameters[0] ?? plainText(response.data?.id ?? response.data?.method_id) });
   const finish = (outcome: Outcome) => {
-    const name = outcome.parameters[0] ?? plainText(outcome.response.data?.id ?? outcome.response.data?.method_id);
     reportSaved(outcome, `Saved the ${collection.noun}`);
-    // A generated TOTP key is returned only once.
-    if (outcome.response.data?.url) return setCreated({ outcome, name });
-    navigate(link({ item: name }), { replace: true });
+    if (!keep(outcome)) navigate(linkTo(outcome), { replace: true });
   };
   return (
     <Page title={`New ${collection.noun}`} crumbs={tab.crumbs}>
       <div class="narrow stack">
         {created ? (
           <>
-            <Notice tone="warning">This is shown only once.</Notice>
-            <Result outcome={created.outcome} operation={operation} />
+            <Result backend={backend} operation={operation} outcome={created} untaken={untaken} />
             <div class="row">
-              <Button variant="primary" href={link({ item: created.name })}>
+              <Button variant="primary" href={linkTo(created)}>
                 Done
               </Button>
             </div>
@@ -113,14 +114,22 @@ export function ItemList(props: Props) {
   const enforcementColumns = useEnforcementColumns(collection.mfa === "enforcements" ? details : undefined);
   const methods = collection.mfa === "methods" ? details : undefined;
   const inherits = collection.mfa === "enforcements" && pageNamespace !== ROOT;
-  const plainColumns = people.title ? columns.filter((column) => !["name", "canonical_id"].includes(column)) : columns;
+  const hasIds = collection.people === "aliases";
+  const plainColumns = hasIds ? columns.filter((column) => !["name", "canonical_id"].includes(column)) : columns;
+  const fields = createCall(props)[0]?.fields;
+  const titleOf = (name: string) =>
+    (collection.certificates ? certificateName(details?.[name]) : plainText(methods?.[name]?.name)) || name;
 
   const names = useMemo(() => [...(listing.data?.keys ?? [])], [listing.data, details, people.revision]);
-  const status = (name: string) => collection.status?.(details?.[name] ?? {});
+  const status = (name: string) => collection.status?.(people.rowOf?.(name) ?? details?.[name] ?? {});
+  const statusBadge = (row: Data = {}) => {
+    const found = collection.status?.(row);
+    return found && <Badge tone={found.tone}>{found.text}</Badge>;
+  };
   const { search, setSearch, matches } = useSearch(names, (name) =>
     [
       name,
-      plainText(methods?.[name]?.name),
+      titleOf(name),
       status(name)?.text,
       people.searchText?.(name),
       ...columns.map((column) => plainText(details?.[name]?.[column])),
@@ -152,7 +161,7 @@ export function ItemList(props: Props) {
   const gap = loading
     ? `Only names${people.allAliases ? " and aliases" : ""} have been searched so far. Reading ${plural(names.length, "entry", "entries")}…`
     : missing > 0 &&
-      `${plural(missing, "entry was", "entries were")} not read, and can match only by ${people.title ? "ID" : people.allAliases ? "name or alias" : "name"}.`;
+      `${plural(missing, "entry was", "entries were")} not read, and can match only by ${hasIds ? "ID" : people.allAliases ? "name or alias" : "name"}.`;
 
   const [lister] = callOf(backend, { path: collection.list, method: "LIST" });
   const actions = (
@@ -183,7 +192,7 @@ export function ItemList(props: Props) {
           title: label(collection.noun),
           cell: (name) => (
             <a class="name" href={link({ item: name })}>
-              {people.title?.(name) ?? (plainText(methods?.[name]?.name) || name)}
+              {people.title?.(name) ?? titleOf(name)}
             </a>
           ),
         },
@@ -194,10 +203,26 @@ export function ItemList(props: Props) {
             title: "Defined in",
             cell: (name) => namespaceLabel(plainText(methods[name]?.namespace_path ?? pageNamespace)),
           },
-        ...(expected ? plainColumns : []).map((column, index) => ({
-          title: label(column),
+        collection.certificates === true && {
+          title: collection.noun === "issuer" ? "ID" : "Serial number",
+          optional: true,
+          cell: (name) => (
+            <span class="mono muted" title={name}>
+              {name}
+            </span>
+          ),
+        },
+        ...(expected ? plainColumns.filter((column) => column !== "common_name") : []).map((column, index) => ({
+          title: column === "not_after" ? "Expires" : label(column),
           optional: index > 0,
-          cell: (name: string) => details && <Brief name={column} value={details[name]?.[column]} />,
+          cell: (name: string) =>
+            details && (
+              <Brief
+                name={column}
+                value={details[name]?.[column]}
+                field={fields?.find((field) => field.name === column)}
+              />
+            ),
         })),
         expected &&
           collection.rotates === true && {
@@ -211,11 +236,11 @@ export function ItemList(props: Props) {
             optional: true,
             cell: (name) => details?.[name] && <NextRotation role={details[name]} />,
           },
-        expected &&
+        (expected || people.cell !== undefined) &&
           collection.status !== undefined && {
             title: "Status",
             width: "100px",
-            cell: (name) => status(name) && <Badge tone={status(name)?.tone}>{status(name)?.text}</Badge>,
+            cell: (name) => people.cell?.(name, statusBadge) ?? statusBadge(details?.[name]),
           },
       ]}
       empty={

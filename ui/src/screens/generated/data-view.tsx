@@ -12,12 +12,13 @@ import { REFERENCE_FIELDS, ReferenceList } from "../mfa/references";
 import { durationText, isEmpty, isMasked, label, plainText } from "./field-values";
 import type { FieldSpec } from "./openapi";
 
-/** An operation's result is masked, except for these fields. */
+/** The strings of an operation's result are masked, except for times, declared settings and these fields. */
 const PUBLIC_RESULT =
-  /^(certificate|signed_key|public_key|issuing_ca|ca_chain|csr|serial_number|ciphertext|signature|hmac|sum|name|username|display_name|path|creation_path|period|rotation_schedule|accessor|policies|(token|identity)_policies|imported_(issuers|keys)|(issuer|key|entity|lease|canonical|namespace|method)_(id|name|path)|id|alias_identifiers|service_account_(name|namespace)|.*_(time|type|accessor|rotation))$/;
+  /^(certificate|signed_key|public_key|issuing_ca|ca_chain|csr|serial_number|ciphertext|signature|hmac|sum|name|username|display_name|path|creation_path|period|rotation_schedule|accessor|policies|(token|identity)_policies|imported_(issuers|keys)|(issuer|key|entity|lease|canonical|namespace|method)_(id|name|path)|id|alias_identifiers|service_account_(name|namespace)|type|state|(\w+_)?(status|version|address|nonce)|description|uuid|hostname|cluster_(id|name)|node_id|leader|voters|capabilities|crl|issuer|jwks_uri|pgp_fingerprints?|.*_(time|type|accessor|rotation|threshold|mode|supported))$/;
 /** Stored settings are shown, except for these fields and those declared as sensitive. */
 const SECRET_SETTING = /(^|_)(password|secret|secret_key|private_key|token|jwt)$/;
 const DURATION = /(^|_)(ttl|period|duration|interval|leeway|rotation_window)$/;
+const RFC_3339 = /^[1-9]\d{3}-\d\d-\d\dT[\d:.]+Z$/;
 const UNIX_TIME = /^(expiration|generated|not_before|not_after|.*_time)$/;
 
 export interface Display {
@@ -25,35 +26,39 @@ export interface Display {
   declared?: readonly FieldSpec[];
   /** Set if the data is an entity or a group, or an alias of one. */
   owner?: IdentityKind;
-  /** Called with a secret value that the user has copied or downloaded. */
-  onTaken?: (text: string) => void;
+  /** Of a result: the declarations that show its members not to be secret. */
+  harmless?: readonly FieldSpec[];
 }
 
-export const hasPrivateKey = (key: string, value: unknown) =>
+const hasPrivateKey = (key: string, value: unknown) =>
   typeof value === "string" && (key === "private_key" ? value !== "" : value.includes("PRIVATE KEY-----"));
 
-function isSecret(key: string, { declared }: Display, siblings: Record<string, unknown>): boolean {
+const declarationOf = (key: string, { declared, harmless }: Display) =>
+  (declared ?? harmless)?.find(({ name }) => name === key);
+
+function isSecret(key: string, display: Display, siblings: Record<string, unknown>): boolean {
+  const value = siblings[key];
   // A PEM bundle has the key next to the certificate.
-  if (hasPrivateKey(key, siblings[key])) return true;
+  if (hasPrivateKey(key, value)) return true;
+
+  const field = declarationOf(key, display);
+  if (display.declared) return SECRET_SETTING.test(key) || (field !== undefined && isMasked(field));
+  if (field || typeof value === "number" || (typeof value === "string" && RFC_3339.test(value))) return false;
+
   // A token lookup returns the token as `id`.
-  if (!declared) return !PUBLIC_RESULT.test(key) || (key === "id" && "accessor" in siblings);
-  return SECRET_SETTING.test(key) || declared.some((field) => field.name === key && isMasked(field));
+  return !PUBLIC_RESULT.test(key) || (key === "id" && "accessor" in siblings);
 }
 
 /** Renders a value that is not secret on one line. */
-export function Brief({ name, value }: { name: string; value: unknown }): ComponentChildren {
+export function Brief({ name, value, field }: { name: string; value: unknown; field?: FieldSpec }): ComponentChildren {
   if (isEmpty(value)) return <span class="muted">–</span>;
   if (typeof value === "boolean") return value ? "Yes" : "No";
   if (Array.isArray(value)) return value.map((each, index) => <Badge key={index}>{plainText(each)}</Badge>);
-  if (typeof value === "number" && DURATION.test(name)) return durationText(value);
+  if (typeof value === "number" && (field?.format === "duration" || DURATION.test(name))) return durationText(value);
   if (typeof value === "number" && name === "expire_time") return <Countdown until={value * 1000} />;
   if (typeof value === "number" && value > 1e9 && (UNIX_TIME.test(name) || /^\d+$/.test(name)))
     return <Time value={value * 1000} />;
-  return typeof value === "string" && /^[12]\d{3}-\d\d-\d\dT[\d:.]+Z$/.test(value) ? (
-    <Time value={value} />
-  ) : (
-    plainText(value)
-  );
+  return typeof value === "string" && RFC_3339.test(value) ? <Time value={value} /> : plainText(value);
 }
 
 function decodedText(base64: unknown): string | undefined {
@@ -113,21 +118,17 @@ function Value({
     );
   const text = plainText(value);
   if (name === "barcode" && text.startsWith("iVBOR")) return <HiddenQrCode png={text} />;
-  const taken = () => display.onTaken?.(text);
-  const saveFile = () => {
-    download(`${name}.pem`, `${text}\n`);
-    taken();
-  };
   const save = text.startsWith("-----BEGIN ") && (
-    <Button variant="quiet" icon="download" label={`Download ${name}`} onClick={saveFile} />
+    <Button
+      variant="quiet"
+      icon="download"
+      label={`Download ${name}`}
+      onClick={() => download(`${name}.pem`, `${text}\n`)}
+    />
   );
-  if (
-    secret &&
-    (typeof value === "string" || !(DURATION.test(name) || UNIX_TIME.test(name) || name.endsWith("_version")))
-  )
-    return <SecretValue name={name} value={text} badge={save} onCopied={taken} />;
+  if (secret) return <SecretValue name={name} value={text} badge={save} />;
   if (typeof value !== "string" || text.length < 20 || /^\d{4}-\d\d-\d\dT/.test(text))
-    return <Brief name={name} value={value} />;
+    return <Brief name={name} value={value} field={declarationOf(name, display)} />;
   return (
     <div class="value">
       <code class={text.length > 400 ? "long" : ""} tabIndex={text.length > 400 ? 0 : undefined}>

@@ -1,8 +1,10 @@
 // Loads the columns of a collection's rows, and knows which rows it has not covered.
+import { useMemo } from "preact/hooks";
 import { orElse } from "../../api/errors";
 import { type Listing, read } from "../../api/http";
 import { mapLimited } from "../../lib/async";
 import { useLoad } from "../../lib/hooks";
+import { withCertificateFacts } from "./certificate";
 import type { Data } from "./edits";
 
 /** Unless a list includes them, columns cost one audited read per row. Longer lists get them only for a search. */
@@ -33,18 +35,27 @@ export function useDetails(
   const loaded = useLoad(
     async (signal) => {
       if (!reads) return undefined;
-      const readItem = (name: string) => orElse(read(pathOf(name), { signal }), undefined, "denied", "not-found");
+
+      const readItem = async (name: string) => {
+        const item = await orElse(read(pathOf(name), { signal }), undefined, "denied", "not-found");
+        return item ? { ...included?.[name], ...withCertificateFacts(item) } : undefined;
+      };
       return Object.fromEntries(
         await mapLimited(keys.slice(0, MAX_SEARCHED_ROWS), 4, async (name) => [name, await readItem(name)] as const),
       );
     },
     [listing, reads],
   );
+  const byName = useMemo(() => {
+    const rows = Object.entries(loaded.data ?? {}).filter(([, row]) => row);
+    return (included ?? loaded.data) && { ...included, ...Object.fromEntries(rows) };
+  }, [included, loaded.data]);
+
   if (complete) return { byName: included, loading: false, expected: true, missing: 0 };
   return {
-    byName: loaded.data,
+    byName,
     loading: reads && !loaded.data && !loaded.error,
-    expected: reads,
+    expected: reads || included !== undefined,
     missing: keys.filter((name) => !loaded.data?.[name]).length,
   };
 }

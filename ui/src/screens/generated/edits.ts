@@ -58,6 +58,21 @@ export function isFixed(operation: Operation, field: string, stored: Data): bool
   return writesStaticRole(operation) && !isEditable(field, stored);
 }
 
+/** Empties the stored values that are valid only with the stored value of `field`. Restoring it brings them back. */
+export function withDependents(
+  { object, fields }: Operation,
+  edits: Record<string, Control>,
+  field: FieldSpec,
+  base: Data | undefined,
+): Record<string, Control> {
+  const isRestored = sameJson(edits[field.name], toControl(field, valueAt(base, field.name)));
+  const dependents = fields.filter(({ name }) => object?.dependsOn?.[name] === field.name && !edits[name]?.value);
+  const emptied = isRestored ? [] : dependents.map((each) => [each.name, toControl(each, undefined)] as const);
+  const isKept = ([name]: [string, Control]) => !dependents.some((each) => each.name === name);
+
+  return Object.fromEntries([...Object.entries(edits).filter(isKept), ...emptied]);
+}
+
 /** Adds an edit, and empties the fields that its value replaces. Deleting the value brings them back. */
 export function withEdit(
   operation: Operation,

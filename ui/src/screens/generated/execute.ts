@@ -1,6 +1,7 @@
 // Sends the request of a generated form.
 import { type Envelope, send } from "../../api/http";
 import { omitsDescendants } from "../../api/namespaces";
+import { report } from "../../api/reports";
 import { toast } from "../../components/toast";
 import { download } from "../../components/values";
 import { isObject, parseJson } from "../../lib/json";
@@ -57,13 +58,10 @@ export async function execute(
   };
 }
 
-/** Reports a write with `success` and its warnings, or else the changes that it did not store. */
-export function reportSaved({ response, unchanged = [] }: Outcome, success: string): void {
+/** Reports a write with `success`, or else the changes that it did not store. */
+export function reportSaved({ unchanged = [] }: Outcome, success: string): void {
+  const names = unchanged.map(({ name }) => label(name)).join(", ");
+
   if (unchanged.length === 0) toast(success);
-  else
-    toast(
-      `The server accepted the request, but did not change ${unchanged.map(({ name }) => label(name)).join(", ")}.`,
-      "warning",
-    );
-  for (const warning of response.warnings ?? []) toast(warning, "warning");
+  else report([`The server accepted the request, but did not change ${names}.`]);
 }

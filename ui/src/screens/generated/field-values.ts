@@ -21,13 +21,14 @@ export type Control =
   | { kind: "pairs"; value: Pair[] };
 
 const ACRONYMS =
-  /\b(arn|aws|ca|cas|cidr|cn|crl|csr|db|dns|hmac|iam|id|ip|jwks|jwt|mfa|ocsp|oidc|ou|pem|qr|san|sts|tls|ttl|uri|url)(s?)\b/g;
+  /\b(arn|aws|ca|cidr|cn|crl|csr|db|dns|hmac|iam|id|ip|jwks|jwt|mfa|ocsp|oidc|ou|pem|qr|san|sts|tls|ttl|uri|url)(s?)\b/g;
 
 /** Turns a field's name into a label, such as "Token max TTL". */
 export function label(name: string): string {
   const words = name
     .replace(/^.*\./, "")
     .replaceAll("_", " ")
+    .replace(/^cas\b/, "check-and-set")
     .replace("kubernetes", "Kubernetes")
     .replace(ACRONYMS, (_, acronym: string, ending: string) => acronym.toUpperCase() + ending);
   return words.charAt(0).toUpperCase() + words.slice(1);

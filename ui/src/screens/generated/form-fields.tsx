@@ -1,6 +1,6 @@
 // Lays out the fields of a generated form.
 import type { ComponentChildren } from "preact";
-import { type Data, hasHiddenValue, withEdit } from "./edits";
+import { type Data, hasHiddenValue, withDependents, withEdit } from "./edits";
 import { FieldInput } from "./field-input";
 import { type Control, toControl, valueAt } from "./field-values";
 import type { NameOf } from "./identity-fields";
@@ -63,7 +63,9 @@ export function FormFields({
           ? "A value is stored. Enter it again, or saving erases it."
           : undefined
       }
-      onInput={(changed) => onInput(withEdit(operation, edits, field.name, changed))}
+      onInput={(changed) =>
+        onInput(withDependents(operation, withEdit(operation, edits, field.name, changed), field, base))
+      }
     />
   );
   const [shown, rest] = arrange(fields, first);

@@ -2,7 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { useMemo } from "preact/hooks";
 import { read } from "../../api/http";
-import { aliasNames, isIdentityId, kindOfPath } from "../../api/identities";
+import { aliasNames, isIdentityId, kindOfPath, personName } from "../../api/identities";
 import { IdentityLink, useIdentityNames, useLoadedNames } from "../../components/identities";
 import type { Column } from "../../components/table";
 import { useLoad, useRowLoad } from "../../lib/hooks";
@@ -13,20 +13,30 @@ import { label, plainText } from "./field-values";
 
 interface CellProps {
   known?: Data;
-  /** Where to read the row, if no other request will provide it. */
-  path?: string;
+  /** Reads the row, if no other request will provide it. */
+  load?: () => Promise<Data>;
   render: (row?: Data) => ComponentChildren;
 }
 
-function LazyCell({ known, path, render }: CellProps) {
-  const loaded = useRowLoad(async (signal) => (path ? read(path, { signal }) : undefined), [path]);
+function LazyCell({ known, load, render }: CellProps) {
+  const loaded = useRowLoad(async () => load?.(), [load !== undefined]);
   return <>{render(known ?? loaded)}</>;
+}
+
+/** Returns an entity's name or, if a login generated that, its aliases. */
+function entityTitle(name: string, row?: Data): string {
+  const person = personName({ ...row, name });
+
+  return person.startsWith(name) ? name : person;
 }
 
 interface IdentityRows {
   /** Renders the name of a row whose key is an ID. */
   title?: (key: string) => ComponentChildren;
   column?: Column<string>;
+  /** Renders a cell from a row, which is read when it is in view. */
+  cell?: (key: string, render: CellProps["render"]) => ComponentChildren;
+  rowOf?: (key: string) => Data | undefined;
   /** Returns further text that a search covers. */
   searchText?: (key: string) => string | undefined;
   /** Changes when `searchText` does. */
@@ -50,10 +60,22 @@ export function useIdentityRows({ item, people }: Collection, details: Details, 
 
   const rowOf = (key: string): Data | undefined => details.byName?.[key] ?? byName.get(key);
   const pending = details.expected || (listed.data === undefined && !listed.error);
+
+  // The cells of a row share one read.
+  const reads = useMemo(() => new Map<string, Promise<Data>>(), []);
+  function readRow(key: string): Promise<Data> {
+    const row = reads.get(key) ?? read(`identity/${item.replace("*", () => key)}`);
+    reads.set(key, row);
+    row.catch(() => reads.delete(key));
+
+    return row;
+  }
+
   const cell = (key: string, render: CellProps["render"]) => (
     <LazyCell
+      key={key}
       known={rowOf(key)}
-      path={pending || rowOf(key) ? undefined : `identity/${item.replace("*", () => key)}`}
+      load={pending || rowOf(key) ? undefined : () => readRow(key)}
       render={render}
     />
   );
@@ -62,6 +84,9 @@ export function useIdentityRows({ item, people }: Collection, details: Details, 
 
   if (people === "entities")
     return {
+      title: (key) => cell(key, (row) => entityTitle(key, row)),
+      cell,
+      rowOf,
       column: { title: "Aliases", cell: (key) => cell(key, aliasNames) },
       searchText: (key) => aliasNames(rowOf(key)),
       revision: byName,

@@ -4,12 +4,10 @@ import { ApiError, orElse } from "../../api/errors";
 import { remove } from "../../api/http";
 import { kindOfPath, personName } from "../../api/identities";
 import { Badge, Button, Tabs } from "../../components/controls";
-import { ConfirmDialog } from "../../components/dialog";
-import { Help } from "../../components/help";
 import { Card, Page } from "../../components/page";
-import { Async, Empty, Loading, Notice } from "../../components/states";
+import { Async, Empty, ErrorNotice, Loading, Notice } from "../../components/states";
 import { toast } from "../../components/toast";
-import { useLoad } from "../../lib/hooks";
+import { useAction, useLoad } from "../../lib/hooks";
 import { pageNamespace } from "../../lib/namespace";
 import { navigate } from "../../lib/router";
 import { toEnforcement } from "../mfa/coverage";
@@ -19,6 +17,9 @@ import { InheritedMethodUsers } from "../mfa/inherited";
 import { RevokeEntity, RevokeEntityButton } from "../tokens/revoke-entity";
 import { type Call, useAllowed } from "./access";
 import type { Collection, Task } from "./catalog";
+import { certificateName, withCertificateFacts } from "./certificate";
+import { type Consequences, findConsequences } from "./consequences";
+import { ConsequencesDialog } from "./consequences-dialog";
 import { SettingsView } from "./data-view";
 import type { Data } from "./edits";
 import { commandFor, plainText } from "./field-values";
@@ -35,7 +36,8 @@ function applies({ path }: Task, data: Data | undefined): boolean {
   return !path.startsWith("sign/") || data?.supports_signing !== false;
 }
 
-function titleOf({ people, mfa }: Collection, name: string, data?: Data): string {
+function titleOf({ people, mfa, certificates }: Collection, name: string, data?: Data): string {
+  if (certificates) return certificateName(data) || name;
   if (people === "entities") return personName({ ...data, name });
   if (people === "aliases") return plainText(data?.name ?? name);
 
@@ -63,8 +65,8 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   const load = async (signal?: AbortSignal) => {
     if (reading[0]) backend.checkParameters(reading[0], [name]);
     const data = await readObject(path, writing[0], signal);
-    if (!data) throw new ApiError("not-found", "Nothing exists at this path.");
-    return data;
+    if (!data) throw new ApiError("not-found", `The ${collection.noun} ${name} does not exist.`);
+    return collection.certificates ? withCertificateFacts(data) : data;
   };
   const stored = useLoad(
     async (signal) => (editing ? null : orElse(load(signal), null, "denied")),
@@ -72,14 +74,18 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   );
   const [lastRead, setLastRead] = useState<Data>();
   if (stored.data && stored.data !== lastRead) setLastRead(stored.data);
-  const [confirming, setConfirming] = useState(false);
+  const isMissing = stored.data === undefined && stored.error?.kind === "not-found";
+  if (isMissing && lastRead) setLastRead(undefined);
+
+  const [deletion, setDeletion] = useState<Consequences>();
+  const review = useAction();
   const [revoking, setRevoking] = useState(false);
   const [enrolling, setEnrolling] = useState(false);
   const entityId = collection.people === "entities" && lastRead ? plainText(lastRead.id) : undefined;
   const isInherited = collection.mfa === "methods" && (lastRead?.namespace_path ?? pageNamespace) !== pageNamespace;
 
   const tasks = (collection.itemTasks ?? []).filter(
-    (task) => allowed(callOf(backend, task, name)) && applies(task, lastRead),
+    (task) => !isMissing && allowed(callOf(backend, task, name)) && applies(task, lastRead),
   );
   const task = tasks.find(({ title }) => slug(title) === query.get("task"));
   const taskOperation = task && callOf(backend, task, name)[0];
@@ -114,8 +120,12 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
     <>
       {entityId && <ManageMfaButton onClick={() => setEnrolling(true)} />}
       {entityId && <RevokeEntityButton label="Revoke tokens" onClick={() => setRevoking(true)} />}
-      {allowed(deleting) && (
-        <Button icon="trash" onClick={() => setConfirming(true)}>
+      {deleter && allowed(deleting) && (
+        <Button
+          icon="trash"
+          busy={review.busy}
+          onClick={() => review.run(() => findConsequences(backend, deleter, [name]).then(setDeletion))}
+        >
           Delete
         </Button>
       )}
@@ -126,10 +136,23 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
       )}
     </>
   );
+  const title = titleOf(collection, name, lastRead);
   const content = () => {
-    if (!allowed.ready) return <Loading />;
+    if (!allowed.ready || (task && stored.data === undefined && !stored.error)) return <Loading />;
     if (task && taskOperation)
-      return <TaskView key={task.title} backend={backend} operation={taskOperation} task={task} item={name} />;
+      return (
+        <TaskView
+          key={task.title}
+          backend={backend}
+          operation={taskOperation}
+          task={task}
+          item={name}
+          subject={title}
+          // Encrypting would create a key that has been deleted meanwhile.
+          check={task.path.startsWith("encrypt/") ? () => orElse(load(), null, "denied") : undefined}
+          onDone={task.danger ? stored.reload : undefined}
+        />
+      );
     if (!editing || !updater) return <Async state={stored}>{details}</Async>;
     return (
       <ObjectForm
@@ -143,7 +166,6 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
       />
     );
   };
-  const title = titleOf(collection, name, lastRead);
   const status = lastRead && collection.status?.(lastRead);
   const taskTab = (each: Task) => ({
     label: each.title,
@@ -164,6 +186,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
           tabs={[{ label: "Details", href: here, current: !task }, ...tasks.map(taskTab)]}
         />
       )}
+      <ErrorNotice error={review.error} />
       {content()}
       {enrolling && entityId && (
         <EnrollmentDialog
@@ -184,22 +207,19 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
           }}
         />
       )}
-      {confirming && deleter && (
-        <ConfirmDialog
+      {deletion && deleter && (
+        <ConsequencesDialog
+          backend={backend}
+          operation={deleter}
+          consequences={deletion}
           title={`Delete the ${collection.noun} ${title}?`}
           action="Delete"
           danger
+          final
           command={commandFor(deleter, path)}
           run={runDelete}
-          onClose={() => setConfirming(false)}
-        >
-          <p>
-            <Help text={deleter.summary} /> This cannot be undone.
-          </p>
-          {collection.mfa === "enforcements" && (
-            <p>The logins that it covers will need no code, unless another enforcement applies.</p>
-          )}
-        </ConfirmDialog>
+          onClose={() => setDeletion(undefined)}
+        />
       )}
     </Page>
   );

@@ -11,6 +11,7 @@ import { Table } from "../../components/table";
 import { toast } from "../../components/toast";
 import { cli, type Flags } from "../../lib/command";
 import { compareText } from "../../lib/format";
+import { mayLeave } from "../../lib/guard";
 import { useLoad } from "../../lib/hooks";
 import { isObject } from "../../lib/json";
 import { href, navigate, type Route, setQuery } from "../../lib/router";
@@ -111,7 +112,12 @@ function Enable({ kind, route, system }: Context) {
     >
       <div class="choices" role="group" aria-label="Type">
         {[...typesOf({ kind, route, system })].map(([name, purpose]) => (
-          <button key={name} type="button" aria-pressed={name === type} onClick={() => setQuery({ type: name })}>
+          <button
+            key={name}
+            type="button"
+            aria-pressed={name === type}
+            onClick={() => name !== type && mayLeave() && setQuery({ type: name })}
+          >
             <strong>{name}</strong> <span class="hint">{purpose}</span>
           </button>
         ))}

@@ -32,6 +32,8 @@ interface StoredObject {
   secrets?: Record<string, string>;
   /** The fields that name another object, each with that object's directory. */
   references?: Record<string, string>;
+  /** The fields whose stored value is valid only with that of another field, each with that field. */
+  dependsOn?: Record<string, string>;
   /** The fields that affect a write, but are not stored. */
   inputs?: string[];
   /** The fields that cannot change after creation. */
@@ -54,6 +56,8 @@ export interface MountType {
 
 interface OperationObject {
   summary?: string;
+  tags?: string[];
+  "x-tenure-shown-once"?: string[];
   parameters?: { name: string; required?: boolean; schema: Schema }[];
   requestBody?: { content: Record<string, { schema: Schema }> };
 }
@@ -86,6 +90,10 @@ export interface Operation {
   /** The parameters whose values can have several segments. */
   multiSegment: string[];
   summary: string;
+  /** The backend, such as "pki", "auth-userpass" or "system". */
+  tag: string;
+  /** The members of the result that no later request returns. "*" is every member. */
+  shownOnce: string[];
   fields: FieldSpec[];
   /** Whether the body is any JSON object instead of declared fields. */
   freeform: boolean;
@@ -146,6 +154,8 @@ export function operations(document: OpenApi, prefix: string): Operation[] {
             .filter((parameter) => parameter["x-tenure-multi-segment"])
             .map(({ name }) => name),
           summary: declared.summary ?? "",
+          tag: declared.tags?.[0] ?? "",
+          shownOnce: declared["x-tenure-shown-once"] ?? [],
           fields: fields.filter(({ name }) => !parameters.includes(name)),
           freeform: body.additionalProperties === true && !body.properties,
           sudo: item["x-vault-sudo"] ?? false,

@@ -5,30 +5,22 @@ import { loadCan } from "../../api/capabilities";
 import { ApiError } from "../../api/errors";
 import { isIdentityId } from "../../api/identities";
 import { Button, Form, SelectField, TextField } from "../../components/controls";
-import { ConfirmDialog } from "../../components/dialog";
 import { LiftedNotice, type LiftedRestriction } from "../../components/lifted-notice";
 import { ErrorNotice } from "../../components/states";
 import { CliCommand } from "../../components/values";
 import { useDraft } from "../../lib/drafts";
+import { mayLose, useUnsavedWarning } from "../../lib/guard";
 import { useAction } from "../../lib/hooks";
 import { jsonProblem } from "../../lib/json";
 import { sameJson } from "../../lib/merge";
-import { useUnsavedWarning } from "../../lib/router";
 import { type Enforcement, TARGET_FIELDS, toEnforcement } from "../mfa/coverage";
 import { DeleteNamespace } from "../namespaces/delete";
 import { childPath } from "../namespaces/model";
 import { resolveMethodNames } from "../mfa/methods";
 import type { Backend } from "./backend";
-import {
-  type Change,
-  type Data,
-  findChanges,
-  isFixed,
-  liftedByReset,
-  liftedByWrite,
-  planWrite,
-  unchangedFields,
-} from "./edits";
+import { type Consequences, findConsequences } from "./consequences";
+import { ConsequencesDialog } from "./consequences-dialog";
+import { type Change, type Data, findChanges, isFixed, liftedByWrite, planWrite, unchangedFields } from "./edits";
 import { execute, type Outcome } from "./execute";
 import { commandFor, type Control, type Entry, isSensitive, label, toBody, valueAt } from "./field-values";
 import { FormFields } from "./form-fields";
@@ -62,6 +54,8 @@ interface Props {
   /** Asks for confirmation. */
   danger?: boolean;
   submit: string;
+  /** Names the object in a confirmation, instead of the path. */
+  subject?: string;
   /** Set if the form stores an object, rather than running a task. */
   cancel?: string;
   /** Runs before the request, and throws to prevent it. */
@@ -71,8 +65,8 @@ interface Props {
   /** Replaces the HTTP request. Its response cannot be wrapped. */
   send?: (body: Data) => Promise<Omit<Outcome, "parameters">>;
   onDone: (outcome: Outcome) => void;
-  /** Runs after each attempt, whether or not it succeeded. */
-  onSettled?: () => void;
+  /** Receives a new value after each edit. */
+  onInput?: (input: unknown) => void;
   children?: ComponentChildren;
 }
 
@@ -141,7 +135,6 @@ async function submit(
   accepted?: Losses,
 ): Promise<Losses | undefined> {
   const { backend, operation, target } = props;
-  backend.checkParameters(operation, values);
   await props.check?.(values, changes);
   const latest = await target?.reread?.();
   if (base && !latest)
@@ -200,6 +193,13 @@ function describeCommand(
   return props.command?.(values, entries) ?? commandFor(operation, path, entries, { "wrap-ttl": wrapTtl });
 }
 
+/** Returns the title of a confirmation, such as "Delete pki/root?" or "Rotate root password of orders?". */
+function question({ submit: action, subject }: Props, path: string): string {
+  if (!action.includes(" ")) return `${action} ${subject ?? path}?`;
+
+  return subject ? `${action} of ${subject}?` : `${action}?`;
+}
+
 export function ParameterFields({
   names,
   parameters,
@@ -230,23 +230,25 @@ export function ParameterFields({
 
 export function OperationForm(props: Props) {
   const { backend, operation, parameters, target, fixed = {}, wraps } = props;
+  const initialValues = parameters.map((each) =>
+    typeof each === "string" ? each : Array.isArray(each) ? (each[0] ?? "") : each.initial,
+  );
   const [input, setInput] = useDraft<Input>(
     JSON.stringify(["form", operation.method, backend.path(operation), parameters, fixed]),
-    () => ({
-      base: target?.current,
-      values: parameters.map((each) =>
-        typeof each === "string" ? each : Array.isArray(each) ? (each[0] ?? "") : each.initial,
-      ),
-      edits: {},
-      json: "",
-      wrapTtl: wraps ? "30m" : "",
-    }),
+    () => ({ base: target?.current, values: initialValues, edits: {}, json: "", wrapTtl: wraps ? "30m" : "" }),
   );
-  const update = (changed: Partial<Input>) => setInput({ ...input, ...changed });
-  const [confirming, setConfirming] = useState(false);
+
+  function update(changed: Partial<Input>): void {
+    setInput({ ...input, ...changed });
+    props.onInput?.(changed);
+  }
+
+  const [sent, setSent] = useState<Input>();
+  const [awaitsSecret, setAwaitsSecret] = useState(false);
+  const [consequences, setConsequences] = useState<Consequences>();
   const [namespaceToDelete, setNamespaceToDelete] = useState<string>();
   const [losses, setLosses] = useState<Losses>();
-  const action = useAction();
+  const action = useAction([input]);
   const path = backend.path(operation, input.values);
   const fields = operation.fields.filter(
     ({ name }) => !(name in fixed) && !(input.base && isFixed(operation, name, input.base)),
@@ -254,7 +256,8 @@ export function OperationForm(props: Props) {
   const { changes, problems } = findChanges(fields, input.edits, input.base);
   const edited = changes.length + problems.length > 0;
   const stores = props.cancel !== undefined;
-  useUnsavedWarning(stores && edited);
+  useUnsavedWarning(input !== sent && (edited || input.json !== "" || !sameJson(input.values, initialValues)));
+  useUnsavedWarning(awaitsSecret, "A request is still in progress, and its result cannot be shown later. Discard it?");
 
   const nameOf = useNamesInForm(path, [
     ...Object.entries(input.base ?? {}),
@@ -263,19 +266,30 @@ export function OperationForm(props: Props) {
   ]);
 
   const command = describeCommand(props, input, changes, problems.length > 0);
-  const run = async () => {
+
+  async function run(): Promise<void> {
+    setAwaitsSecret(operation.shownOnce.length > 0 || input.wrapTtl !== "");
+    const found = await submit(props, input, changes, losses).finally(() => setAwaitsSecret(false));
+    if (!found) return setSent(input);
+
+    setLosses(found);
+    if (losses) throw new ApiError("invalid", "The object has changed again. Nothing was saved.");
+  }
+
+  async function confirmOrRun(): Promise<void> {
+    if (!mayLose()) return;
+
     const problem = problems[0] ?? (operation.freeform && jsonProblem(input.json));
     if (problem) throw new ApiError("invalid", problem);
-    const found = await submit(props, input, changes, losses).finally(props.onSettled);
-    if (found) setLosses(found);
-    if (found && losses) throw new ApiError("invalid", "The object has changed again. Nothing was saved.");
-  };
-
-  function onSubmit(): void {
     if (operation.method === "DELETE" && path.startsWith("sys/namespaces/"))
-      action.run(() => Promise.resolve(setNamespaceToDelete(childPath(input.values[0] ?? ""))));
-    else if (props.danger) setConfirming(true);
-    else action.run(run);
+      return setNamespaceToDelete(childPath(input.values[0] ?? ""));
+
+    backend.checkParameters(operation, input.values);
+    const body = toBody([...fixedEntries(props), ...changes.map(({ field, after }) => [field, after] as const)]);
+    const found = await findConsequences(backend, operation, input.values, body);
+
+    if (props.danger || found.notes.length > 0) setConsequences(found);
+    else await run();
   }
 
   const wrapping = (
@@ -291,7 +305,7 @@ export function OperationForm(props: Props) {
     !wraps && !stores && !props.send && operation.method !== "DELETE" && !path.startsWith("sys/wrapping/");
   return (
     <>
-      <Form onSubmit={onSubmit}>
+      <Form onSubmit={() => action.run(confirmOrRun)}>
         {props.children}
         <ParameterFields
           names={operation.parameters}
@@ -347,20 +361,18 @@ export function OperationForm(props: Props) {
       {namespaceToDelete && (
         <DeleteNamespace path={namespaceToDelete} onClose={() => setNamespaceToDelete(undefined)} />
       )}
-      {confirming && (
-        <ConfirmDialog
-          title={`${props.submit}?`}
+      {consequences && (
+        <ConsequencesDialog
+          backend={backend}
+          operation={operation}
+          consequences={consequences}
+          title={question(props, path)}
           action={props.submit}
-          danger
+          danger={props.danger}
           command={command}
           run={run}
-          onClose={() => setConfirming(false)}
-        >
-          <p>{operation.summary}</p>
-          {operation.method === "DELETE" && (
-            <LiftedNotice lifted={liftedByReset(backend.find("POST", operation.shape))} />
-          )}
-        </ConfirmDialog>
+          onClose={() => setConsequences(undefined)}
+        />
       )}
     </>
   );

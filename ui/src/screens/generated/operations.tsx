@@ -18,7 +18,7 @@ import { TaskPage } from "./task";
 
 const VERBS = { GET: "Read", LIST: "List", POST: "Write", PATCH: "Patch", DELETE: "Delete" };
 /** Writes that are confirmed first, like every delete. */
-const DESTRUCTIVE = /revoke|destroy|^seal$|step-down|remove-peer|rotate-root|trim|raise|restore/;
+const DESTRUCTIVE = /revoke|destroy|^seal$|step-down|remove-peer|rotate-root|trim|raise|restore|merge|fence/;
 
 /** Logins have their own page, snapshots are too large for a form, and only TOTP methods are supported. */
 function isListed({ prefix }: Backend, { template }: Operation): boolean {

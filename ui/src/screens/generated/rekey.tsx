@@ -10,13 +10,13 @@ import { fromBase64 } from "../../lib/base64";
 import { cli } from "../../lib/command";
 import { useDraft } from "../../lib/drafts";
 import { useAction } from "../../lib/hooks";
-import { mayLose, useUnsavedWarning } from "../../lib/router";
 import type { Backend } from "./backend";
 import type { Data } from "./edits";
 import { plainText } from "./field-values";
 import type { Operation } from "./openapi";
 import { OperationForm } from "./operation-form";
-import { Result } from "./task";
+import { Result } from "./result";
+import { secretsOf, useSecretsGuard } from "./shown-once";
 
 const KEEP_BOTH = "Keep both the old and the new shares until one set has unsealed a node.";
 
@@ -67,14 +67,10 @@ export function RekeyForm({
   // A draft outlasts a seal, after which the new shares are needed most.
   const [shown, setShown] = useDraft<UpdateRekeyResponse | undefined>(`rekey ${target}`, () => undefined);
   const [request, setRequest] = useState<{ target: RekeyTarget; share: Uint8Array; nonce: string }>();
-  const [copied, setCopied] = useState<string[]>([]);
   const activation = useAction();
 
-  const isUncopied = shown?.shares.some((share) => !copied.includes(toHex(share)) && !copied.includes(toBase64(share)));
-  useUnsavedWarning(
-    isUncopied === true,
-    "You have not copied every new key share, and they cannot be shown again. Discard them?",
-  );
+  const outcome = shown && { response: { data: toFields(shown) }, parameters: [], text: "" };
+  const untaken = useSecretsGuard(outcome ? secretsOf(operation, outcome) : []);
 
   // An effect runs after the browser has painted the shares.
   useEffect(() => {
@@ -88,8 +84,7 @@ export function RekeyForm({
   }, [shown]);
 
   async function send({ key = "", nonce = "" }: Data) {
-    if (activation.busy || !mayLose())
-      throw new ApiError("invalid", "Nothing was sent. Copy the new key shares first.");
+    if (activation.busy) throw new ApiError("invalid", "Nothing was sent. The new key shares are being activated.");
 
     const submitted = { target, share: decodeShare(plainText(key).trim()), nonce: plainText(nonce).trim() };
     const response = await client(KeyService).updateRekey({ ...submitted, prepare: true });
@@ -115,7 +110,7 @@ export function RekeyForm({
           <Help text={operation.summary} />
         </p>
       </OperationForm>
-      {shown && (
+      {outcome && (
         <div class="stack">
           {shown.prepared && <ErrorNotice error={activation.error} />}
           {shown.prepared ? (
@@ -126,12 +121,7 @@ export function RekeyForm({
             hasShares &&
             !shown.status?.verificationRequired && <Notice tone="success">The new shares are in effect.</Notice>
           )}
-          <Result
-            outcome={{ response: { data: toFields(shown) }, parameters: [], text: "" }}
-            operation={operation}
-            warning={isUncopied ? "Copy each new key share. They are shown only once." : undefined}
-            onTaken={(text) => setCopied((earlier) => [...earlier, text])}
-          />
+          <Result backend={backend} operation={operation} outcome={outcome} untaken={untaken} />
         </div>
       )}
     </div>

@@ -271,7 +271,8 @@ const MARKED = byName({
   enforce_hostnames: turnedOff("Names that are not valid host names will be accepted."),
   require_cn: turnedOff("Certificates can be issued without a common name."),
   key_type: setTo("any", "Keys of any type can be signed."),
-  key_bits: lowered("Smaller keys may be signed."),
+  // The sizes of different key types cannot be compared.
+  key_bits: (edit) => edit.stored.key_type === edit.saved.key_type && lowered("Smaller keys may be signed.")(edit),
   "not_after not_before": emptied("Requests can choose this time, within the role's other limits."),
   not_after_bound: relaxed(["forbid", "ttl-limited", "other", "permit"], "Requests can choose a later expiry time."),
   not_before_bound: relaxed(["forbid", "duration", "permit"], "Requests can choose an earlier start time."),
