@@ -1,5 +1,6 @@
 // What every screen shares: the guard for unsaved input, and the server's warnings.
 import assert from "node:assert/strict";
+import type { Route } from "playwright-core";
 import { control, declining, field, gone, see, seeInViewport } from "./harness/browser";
 import { test } from "./harness/runner";
 import { editValue, put } from "./harness/secrets";
@@ -74,4 +75,29 @@ test("guard: the warnings of a write stay in view, from gRPC, a body or a header
   await control(capped, "Renew token").click();
   await see(capped.getByRole("dialog").locator(".reports"), /TTL/);
   await t.inspect(capped, "warning-in-dialog");
+});
+
+test("guard: a draft outlasts the deletion of its namespace", {}, async (t) => {
+  await t.cluster.write("sys/namespaces/fleeting");
+  const page = await t.admin("policies?view=new&namespace=fleeting");
+  await field(page, "Name").fill("unfinished");
+  await see(page, "The policy is valid.");
+
+  await t.cluster.send("DELETE", "sys/namespaces/fleeting");
+  await field(page, "Policy").fill("# mine");
+  await see(page, /The namespace fleeting (is being deleted|does not exist)/);
+  assert.equal(await field(page, "Policy").inputValue(), "# mine");
+});
+
+test("guard: an error is reported after its view has closed", {}, async (t) => {
+  const page = await t.admin("policies?view=new");
+  await field(page, "Name").fill("abandoned");
+  const held = new Promise<Route>((resolve) => void page.route("**/WritePolicy", resolve));
+  await control(page, "Save").click();
+  const write = await held;
+
+  await control(page, "Secrets").click();
+  await control(page, "secret/").waitFor();
+  await write.abort();
+  await see(page.locator(".reports"), "The server did not respond.");
 });

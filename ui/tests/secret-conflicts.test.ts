@@ -63,7 +63,7 @@ test("conflicts: an edit follows a rename, and recreates a removed secret only o
   await see(page, "renamed this secret to secret/moved/new");
   await gone(control(page, "Merge my changes"));
   await t.inspect(page, "secret-renamed");
-  await control(page, "Continue in new").click();
+  await control(page, "Use the new name").click();
   await save(page);
   assert.deepEqual(await get(t, "moved/new"), { host: "db", password: "mine" });
   await assert.rejects(t.cluster.read("secret/metadata/moving/old"), /404/);
@@ -72,7 +72,7 @@ test("conflicts: an edit follows a rename, and recreates a removed secret only o
   await editValue(page, "password", () => "again");
   await t.cluster.send("DELETE", "secret/metadata/moved/new");
   await see(page, "renamed or permanently deleted this secret");
-  await control(page, "Create new again").click();
+  await control(page, "Recreate it here").click();
   await save(page);
   assert.deepEqual(await get(t, "moved/new"), { host: "db", password: "again" });
 });

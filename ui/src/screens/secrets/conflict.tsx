@@ -35,7 +35,7 @@ function describeChange({ path, base, latest, mayRead, renamedTo }: Props): stri
 }
 
 export function Conflict(props: Props): ComponentChildren {
-  const { path, base, latest, mine, isValid, renamedTo, onRebase, onFollow } = props;
+  const { base, latest, mine, isValid, renamedTo, onRebase, onFollow } = props;
   const { merged, overridden } = mergeFields(base.fields, mine, latest.fields ?? base.fields);
   const isGone = latest.version === 0 && !latest.fields;
   const change = describeChange(props);
@@ -48,11 +48,11 @@ export function Conflict(props: Props): ComponentChildren {
         disabled={!isValid}
         onClick={() => onRebase(merged)}
       >
-        {isGone ? `Create ${path.title} again` : renamedTo ? `Merge into the new ${path.title}` : "Merge my changes"}
+        {isGone ? "Recreate it here" : renamedTo ? "Merge into the other secret" : "Merge my changes"}
       </Button>
       {renamedTo && (
         <Button variant="primary" onClick={() => onFollow(renamedTo)}>
-          Continue in {renamedTo.title}
+          Use the new name
         </Button>
       )}
     </>
