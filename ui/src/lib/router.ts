@@ -4,8 +4,6 @@ import { mayLeave, releaseGuard } from "./guard";
 import { namespaceArgument, namespaceOfUrl, pageNamespace } from "./namespace";
 import { Store, useStore } from "./store";
 
-export { mayLose, useUnsavedWarning } from "./guard";
-
 const BASE = "/ui/";
 
 export interface Route {
