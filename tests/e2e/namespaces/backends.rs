@@ -53,7 +53,7 @@ fn a_locked_user_is_listed_and_unlocked_in_its_namespace() {
         ensure!(locked.text("/data/by_namespace/0/namespace_id")? == id, "{locked:?}");
 
         let unlock = format!("sys/locked-users/{accessor}/unlock/ann");
-        root_in(&cluster, "").await?.write(&unlock, json!({})).await?;
+        root_in(&cluster, "").await?.request("POST", &unlock, "").await?.must_be(400)?;
         http.request("POST", LOGIN, r#"{"password": "pw"}"#).await?.must_be(403)?;
 
         http.write(&unlock, json!({})).await?;
