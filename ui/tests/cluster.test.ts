@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { create, type DescMessage, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { timestampNow } from "@bufbuild/protobuf/wkt";
 import type { Page } from "playwright-core";
 import { GetClusterStatusResponseSchema, MemberRole } from "../src/gen/tenure/v1/cluster_pb";
@@ -9,6 +8,7 @@ import { GetSealStatusResponseSchema } from "../src/gen/tenure/v1/seal_pb";
 import { parseMetrics, total } from "../src/screens/cluster/metrics";
 import { GENERAL_RUNBOOK, RUNBOOKS } from "../src/screens/cluster/runbooks";
 import { control, declining, field, gone, MARKUP, see } from "./harness/browser";
+import { replaceResponse } from "./harness/responses";
 import { test } from "./harness/runner";
 import { Cluster, until } from "./harness/servers";
 
@@ -16,23 +16,6 @@ const member = (page: Page, name: string) =>
   page.getByRole("table", { name: "Members" }).getByRole("row").filter({ hasText: name });
 
 const stateCheck = (page: Page) => page.locator(".card").filter({ hasText: "Last state check" });
-
-/** Responds to every later call of an RPC with `response`. */
-async function replaceResponse<Schema extends DescMessage>(
-  page: Page,
-  method: string,
-  schema: Schema,
-  response: MessageInitShape<Schema>,
-): Promise<void> {
-  const frame = (flags: number, payload: Uint8Array) =>
-    Buffer.from([flags, 0, 0, payload.length >> 8, payload.length & 255, ...payload]);
-  const body = Buffer.concat([
-    frame(0, toBinary(schema, create(schema, response))),
-    frame(128, Buffer.from("grpc-status:0")),
-  ]);
-
-  await page.route(`**/${method}`, (route) => route.fulfill({ contentType: "application/grpc-web+proto", body }));
-}
 
 async function confirm(page: Page, action: string, typed?: string): Promise<void> {
   await control(page, action).click();

@@ -1,7 +1,10 @@
 import assert from "node:assert/strict";
+import { Code } from "@connectrpc/connect";
 import type { Page } from "playwright-core";
+import { ListLeasesResponseSchema } from "../src/gen/tenure/v1/lease_pb";
 import { control, field, gone, MARKUP, see, setHidden } from "./harness/browser";
 import { startPostgres } from "./harness/postgres";
+import { replaceResponse } from "./harness/responses";
 import { type Context, test } from "./harness/runner";
 import { Cluster } from "./harness/servers";
 
@@ -127,6 +130,41 @@ test("leases: a new owner is found by name, and its leases expire with it", {}, 
   await t.cluster.write("auth/token/renew", { token: owner, increment: "3h30m" });
   await control(page, "Refresh").click();
   await see(row(page, id), "3h 29m");
+});
+
+test("leases: a long list is not polled", {}, async (t) => {
+  const page = await t.signIn(t.cluster.rootToken, "tools");
+  const leases = Array.from({ length: 2001 }, (_, index) => ({ leaseId: `many/${index}` }));
+  await replaceResponse(page, "ListLeases", ListLeasesResponseSchema, { leases });
+  await page.clock.install();
+  await control(page, "Leases").click();
+  await see(page, "A list of this size");
+
+  let lists = 0;
+  page.on("request", (request) => (lists += Number(request.url().endsWith("/ListLeases"))));
+  await page.clock.fastForward("01:00");
+  await page.waitForResponse("**/seal-status");
+  assert.equal(lists, 0);
+});
+
+test("leases: few vanished leases are looked up, and an unknown state is not shown", {}, async (t) => {
+  const token = await t.cluster.tokenWith("unsure", GRANT_POLICY);
+  await t.cluster.repeat(30, () => grant(t, "vanishing/app", token));
+  const page = await t.signIn(token, "leases");
+  await see(page, "30 leases");
+  await see(page, /^Live$/);
+
+  let lookups = 0;
+  await page.route("**/LookupLease", (route) => {
+    lookups += 1;
+    return route.fulfill({
+      contentType: "application/grpc-web+proto",
+      headers: { "grpc-status": String(Code.PermissionDenied) },
+    });
+  });
+  await t.cluster.write("sys/leases/revoke-prefix/vanishing");
+  await see(page, "No leases");
+  assert(lookups <= 20, `${lookups} lookups`);
 });
 
 test("leases: a revocation stays in progress while the database is down", {}, async (t) => {

@@ -154,6 +154,13 @@ function LeaseTree({ live, can }: { live: LiveLeases; can: Can }) {
         list={live.list}
         watch={live.watch}
       />
+      {live.isTooLongToPoll && (
+        <Notice>
+          {live.watch.status === "live"
+            ? "A list of this size follows only lease events. Refresh it to see finished revocations and token renewals."
+            : "A list of this size is not updated automatically. Refresh it to see changes."}
+        </Notice>
+      )}
       {matches && unnamed > 0 && (
         <Notice actions={<Button onClick={live.list.reload}>Refresh now</Button>}>
           Until the next refresh, {plural(unnamed, "new lease")} cannot match by the name of the owner.

@@ -15,29 +15,42 @@ const RENDER_MILLISECONDS = 300;
 const PAUSE_MILLISECONDS = { changed: 500, revoking: 3000, idle: 15_000 };
 /** A long list is read less often, because it burdens the server and its audit log. */
 const PAUSE_MILLISECONDS_PER_ROW = 5;
+/** A list up to this size is read again periodically. */
+const POLL_ROWS_MAX = 2000;
+/** After this many early lists in a row, leases that keep changing are listed only as often as idle ones. */
+const EARLY_LISTS_MAX = 10;
+const LOOKUPS_PER_LIST_MAX = 20;
 const CONCURRENT_LOOKUPS = 4;
 
 export interface LiveLeases {
   list: Progressive<LeaseList>;
   rows: readonly Lease[];
   watch: WatchState;
+  isTooLongToPoll: boolean;
 }
 
 /** Adds the caller's own leases that are still being revoked, which a list includes only with `sudo`. */
 async function withOwnRevocations(list: LeaseList, tracker: LeaseTracker, signal: AbortSignal): Promise<LeaseList> {
   const missing = tracker.missingFrom(list).filter(({ id }) => !covers(list, id));
-  const found = await mapLimited(missing, CONCURRENT_LOOKUPS, ({ id }) =>
-    orElse(leases.lookupLease({ leaseId: id }, { signal }), undefined, "not-found", "denied"),
+  const unverified = new Set(missing.map(({ id }) => id));
+  const rows = [...list.rows];
+
+  const lookUp = async (leaseId: string): Promise<void> => {
+    const found = await orElse(leases.lookupLease({ leaseId }, { signal }), undefined, "not-found");
+    if (found?.lease) rows.push(toLease(found.lease));
+    unverified.delete(leaseId);
+  };
+  await mapLimited(missing.slice(0, LOOKUPS_PER_LIST_MAX), CONCURRENT_LOOKUPS, ({ id }) =>
+    orElse(lookUp(id), undefined, "denied"),
   );
 
-  return { ...list, rows: [...list.rows, ...found.flatMap((each) => (each?.lease ? [toLease(each.lease)] : []))] };
+  return { ...list, rows, unverified };
 }
 
-function pauseFor(rows: readonly Lease[]): number {
-  const isRevoking = rows.some(({ ending }) => ending === "Revoking");
-  const state = rows.some(({ unlisted }) => unlisted) ? "changed" : isRevoking ? "revoking" : "idle";
+function activityOf(rows: readonly Lease[]): keyof typeof PAUSE_MILLISECONDS {
+  if (rows.some(({ unlisted }) => unlisted)) return "changed";
 
-  return Math.max(PAUSE_MILLISECONDS[state], rows.length * PAUSE_MILLISECONDS_PER_ROW);
+  return rows.some(({ ending }) => ending === "Revoking") ? "revoking" : "idle";
 }
 
 export function useLiveLeases(prefix: string): LiveLeases {
@@ -60,8 +73,18 @@ export function useLiveLeases(prefix: string): LiveLeases {
   const changed = useThrottled(() => setVersion((previous) => previous + 1), RENDER_MILLISECONDS);
   useMemo(() => list.data && tracker.adopt(list.data), [list.data]);
   const rows = useMemo(() => tracker.rows, [tracker, list.data, version]);
+
+  const isTooLongToPoll = rows.length > POLL_ROWS_MAX;
+  const earlyLists = useRef(0);
   useInterval(() => {
-    if (list.complete && !list.error && Date.now() - listedAt.current > pauseFor(rows)) list.reload();
+    if (!list.complete || list.error || isTooLongToPoll) return;
+
+    const activity = activityOf(rows);
+    const pause = PAUSE_MILLISECONDS[earlyLists.current < EARLY_LISTS_MAX ? activity : "idle"];
+    if (Date.now() - listedAt.current <= Math.max(pause, rows.length * PAUSE_MILLISECONDS_PER_ROW)) return;
+
+    earlyLists.current = activity === "idle" ? 0 : earlyLists.current + 1;
+    list.reload();
   }, PAUSE_MILLISECONDS.changed);
 
   // Without sudo, the stream has only the caller's leases, so it cannot keep a wider list current.
@@ -82,5 +105,5 @@ export function useLiveLeases(prefix: string): LiveLeases {
   };
   const watch = useWatch(follows ? watcher : undefined, [prefix]);
 
-  return { list, watch, rows };
+  return { list, watch, rows, isTooLongToPoll };
 }

@@ -44,6 +44,8 @@ export interface LeaseList {
   revision: bigint;
   truncated: boolean;
   descendantsOmitted: boolean;
+  /** The IDs of leases that are no longer listed, but whose revocation may still be in progress. */
+  unverified?: ReadonlySet<string>;
 }
 
 export function toLease(lease: LeaseSummary | LeaseInfo): Lease {

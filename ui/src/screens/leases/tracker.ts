@@ -50,9 +50,9 @@ export class LeaseTracker {
       const listed = next.get(id);
 
       if (revision > list.revision) next.set(id, known);
-      // The server has forgotten the owner of a lease that it is revoking.
+      // A list omits the owner of a lease that is being revoked.
       else if (listed?.ending) next.set(id, { ...listed, owner, ownerName, cause });
-      else if (!listed && isComparable && Date.now() - goneAt < LINGER_MILLISECONDS)
+      else if (!listed && isComparable && !list.unverified?.has(id) && Date.now() - goneAt < LINGER_MILLISECONDS)
         next.set(id, { ...known, cause, ending: cause, unlisted: false, goneAt });
     }
 
