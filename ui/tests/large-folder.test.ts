@@ -24,6 +24,15 @@ test("secrets: a folder of 10,000 renders only the visible rows, and stays live"
   await t.inspect(page, "folder-large");
   await page.getByRole("searchbox").fill("e-0777");
   await see(page, "10 of 10,001 secrets");
+
+  let scans = 0;
+  page.on("request", (request) => (scans += Number(request.url().includes("scan=true"))));
+  await t.cluster.write(`large/data/${nameOf(7770)}`, { data: {} });
+  await t.cluster.write("large/data/deep/e-0777", { data: {} });
+  await see(page, "11 of 10,002 secrets");
+  await t.cluster.send("DELETE", `large/metadata/${nameOf(7771)}`);
+  await see(page, "10 of 10,001 secrets");
+  assert.equal(scans, 0);
   await t.cluster.send("DELETE", "sys/mounts/large");
 });
 

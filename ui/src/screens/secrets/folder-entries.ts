@@ -52,8 +52,10 @@ export function useEntries(path: KvPath, grants: Grant[]) {
   );
 
   const [statuses, setStatuses] = useState<ReadonlyMap<string, Status>>(new Map());
-  /** Counts the changes that may have added or removed a name at any depth. */
-  const [nameChanges, setNameChanges] = useState(0);
+  /** Whether each secret, at any depth, exists after its last change since the watch started. */
+  const [existence, setExistence] = useState<ReadonlyMap<string, boolean>>(new Map());
+  /** Changes before each start of the watch may have been missed. */
+  const [watchStarts, setWatchStarts] = useState(0);
   const reload = useThrottled(listing.reload, RELOAD_INTERVAL_MILLISECONDS);
   const watch = useKvWatch(path, listing.data?.denied === false, ({ events, stateComplete }: Batch) => {
     if (events.length === 0 && !stateComplete) return;
@@ -61,7 +63,15 @@ export function useEntries(path: KvPath, grants: Grant[]) {
     const entry = (event: KvEvent) => firstSegment(name(event));
     const mayRemove = stateComplete || events.some((event) => event.operation === KvOperation.REMOVE);
     if (mayRemove || events.some((event) => !known.has(entry(event)))) reload();
-    if (mayRemove || events.some((event) => !statuses.has(name(event)))) setNameChanges((count) => count + 1);
+    if (stateComplete) setWatchStarts((count) => count + 1);
+
+    const changes = events.map((event) => [name(event), event.operation !== KvOperation.REMOVE] as const);
+    setExistence((previous) => {
+      if (stateComplete) return new Map();
+      return changes.every(([key, exists]) => previous.get(key) === exists)
+        ? previous
+        : new Map([...previous, ...changes]);
+    });
 
     setStatuses((previous) => {
       const next = new Map(stateComplete ? [] : previous);
@@ -76,5 +86,5 @@ export function useEntries(path: KvPath, grants: Grant[]) {
 
   const versionOf = (name: string) => statuses.get(name)?.version ?? details.data?.[name]?.current_version;
   const updatedAt = (name: string) => statuses.get(name)?.changedAt ?? details.data?.[name]?.updated_time;
-  return { listing, watch, count: known.size, detailed, statuses, nameChanges, versionOf, updatedAt };
+  return { listing, watch, count: known.size, detailed, statuses, existence, watchStarts, versionOf, updatedAt };
 }

@@ -5,7 +5,7 @@ import { KvService } from "../../gen/tenure/v1/kv_pb";
 import { KvOperation } from "../../gen/tenure/v1/kv_watch_pb";
 import { KvPath, readSecret, type Secret } from "./kv";
 
-/** The end of a secret under its name, as a watch reported it. */
+/** The deletion or renaming of a secret, as a watch reported it. */
 export interface Removal {
   revision: bigint;
   /** The last version that the page read. */

@@ -1,4 +1,4 @@
-// Says which versions the next write of a secret removes.
+// Shows which versions the next write of a secret removes.
 import type { ComponentChildren } from "preact";
 import { loadCan } from "../../api/capabilities";
 import { orElse } from "../../api/errors";

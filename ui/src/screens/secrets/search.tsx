@@ -1,11 +1,11 @@
 // Searches the names of secrets at any depth.
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { loadCan } from "../../api/capabilities";
 import { Badge } from "../../components/controls";
 import { Icon } from "../../components/icon";
 import { Async, Empty, Notice } from "../../components/states";
 import { Table } from "../../components/table";
-import { plural } from "../../lib/format";
+import { compareText, plural } from "../../lib/format";
 import { useLoad, useRowLoad, useThrottled } from "../../lib/hooks";
 import { useSearch } from "../../lib/search";
 import type { Entries } from "./folder-entries";
@@ -51,6 +51,18 @@ function searchedText(path: KvPath, search: string, base: string): string {
   return search.includes("/") ? `/${path.full}` : path.full.slice(base.length);
 }
 
+/** Returns the sorted `paths` with the secrets that a watch has since reported as added to or removed from `folder`. */
+function applyChanges(paths: KvPath[], folder: KvPath, existence: ReadonlyMap<string, boolean>): KvPath[] {
+  const byName = new Map(paths.map((path) => [path.name.slice(folder.name.length), path]));
+
+  for (const [name, exists] of existence) {
+    if (exists) byName.set(name, folder.child(name));
+    else byName.delete(name);
+  }
+
+  return [...byName.values()].sort((a, b) => compareText(a.full, b.full));
+}
+
 /**
  * Returns the state of a search box, and its results unless it is empty. Names are shown without `base`. With that
  * folder's `entries`, the results follow its watch.
@@ -58,17 +70,19 @@ function searchedText(path: KvPath, search: string, base: string): string {
 export function useNameSearch(roots: KvPath[], grants: Grant[], base = "", entries?: Entries) {
   const [searching, setSearching] = useState(false);
   const found = useLoad(async (signal) => (searching ? findSecrets(roots, grants, signal) : undefined), [searching]);
-  const {
-    search,
-    setSearch,
-    matches: rows,
-  } = useSearch(found.data?.paths ?? [], (path, text) => searchedText(path, text, base));
+  const paths = useMemo(() => {
+    const [folder] = roots;
+    if (!found.data) return [];
+
+    return entries && folder ? applyChanges(found.data.paths, folder, entries.existence) : found.data.paths;
+  }, [found.data, entries?.existence]);
+  const { search, setSearch, matches: rows } = useSearch(paths, (path, text) => searchedText(path, text, base));
   const reload = useThrottled(found.reload, RELOAD_INTERVAL_MILLISECONDS);
-  useEffect(() => void (searching && reload()), [entries?.nameChanges]);
+  useEffect(() => void (searching && reload()), [entries?.watchStarts]);
   if (searching !== (rows !== undefined)) setSearching(!searching);
   const results = rows && (
     <Async state={{ ...found, data: found.data }}>
-      {({ paths, skipped }) => (
+      {({ skipped }) => (
         <>
           <SkippedNotice count={skipped} />
           <Table
