@@ -1,8 +1,9 @@
 // What every screen shares: the guard for unsaved input, and the server's warnings.
 import assert from "node:assert/strict";
 import type { Route } from "playwright-core";
-import { control, declining, field, gone, see, seeInViewport } from "./harness/browser";
-import { test } from "./harness/runner";
+import { control, declining, field, gone, see, seeInViewport, submit } from "./harness/browser";
+import { whileSealed } from "./harness/responses";
+import { MEMBER_PASSWORD, test } from "./harness/runner";
 import { editValue, put } from "./harness/secrets";
 
 test("guard: signing out asks about unsaved input, in this tab and in another", { quick: true }, async (t) => {
@@ -19,6 +20,25 @@ test("guard: signing out asks about unsaved input, in this tab and in another", 
 
   await control(other, "Sign out").click();
   await control(page, "Sign in").waitFor();
+});
+
+test("guard: every sign-out asks about another tab's draft, also a held one", {}, async (t) => {
+  await t.cluster.write("auth/userpass/users/leaver", { password: MEMBER_PASSWORD, token_policies: ["admin"] });
+  const { auth } = await t.cluster.write("auth/userpass/login/leaver", { password: MEMBER_PASSWORD });
+  const page = await t.signIn(auth.client_token, "policies?view=new");
+  await field(page, "Name").fill("unfinished");
+
+  const other = await page.context().newPage();
+  const asks = async (action: string) =>
+    assert.match(await declining(other, () => submit(other, action)), /Another tab/);
+  const { accessor } = (await t.cluster.write("auth/token/lookup", { token: auth.client_token })).data;
+  await other.goto(`${t.cluster.nodes[0].url}/ui/tokens/${String(accessor)}`);
+  await control(other, "Revoke").click();
+  await see(other, "This includes your own token");
+  await asks("Revoke");
+
+  await whileSealed(page, () => whileSealed(other, () => asks("Sign out")));
+  assert.equal(await field(page, "Name").inputValue(), "unfinished");
 });
 
 test("guard: a dialog asks before it discards input, and keeps it if its secret goes", {}, async (t) => {

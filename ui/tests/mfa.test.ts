@@ -6,6 +6,7 @@ import { chosenMethods, constraintsToPrompt, missingEnrollments } from "../src/s
 import { clipboard, control, declining, everythingIn, field, fill, gone, see, submit } from "./harness/browser";
 import { startDirectory } from "./harness/ldap-directory";
 import { CLIENT, startProvider } from "./harness/oidc-provider";
+import { whileSealed } from "./harness/responses";
 import { type Context, MEMBER_PASSWORD, test } from "./harness/runner";
 import { until } from "./harness/servers";
 
@@ -311,7 +312,7 @@ test("mfa: an LDAP login needs a code through its group, and fails for a disable
   }
 });
 
-test("mfa: a new secret is labeled with the entity's name, and Done asks first", {}, async (t) => {
+test("mfa: a new secret is labeled with the entity's name, outlasts a seal, and Done asks first", {}, async (t) => {
   await createUser(t, "rosa");
   await createMethod(t, "labeled");
 
@@ -319,9 +320,14 @@ test("mfa: a new secret is labeled with the entity's name, and Done asks first",
   await control(page, "Manage MFA").click();
   await field(page, "MFA method").selectOption("labeled");
   await submit(page, "Enroll");
+  await see(page, "MFA secret of mfa-rosa");
+  await whileSealed(page);
   await control(page, "Reveal URL").click();
   assert.match(await declining(page, () => submit(page, "Done")), /cannot be shown again/);
   await see(page, "otpauth://totp/Acme:mfa-rosa?");
+  await submit(page, "Done");
+  await control(page, "Manage MFA").click();
+  await field(page, "MFA method").waitFor();
 });
 
 test("mfa: generated forms keep a method's settings, and ask before an enforcement loses a target", {}, async (t) => {

@@ -106,7 +106,7 @@ test("session: a draft returns only to the same identity, and not after a sign-o
   await isGone();
 });
 
-test("session: the drafts of every editor survive a seal", { cluster: true }, async (t) => {
+test("session: the drafts of every editor and shown-once results survive a seal", { cluster: true }, async (t) => {
   const node = await t.cluster.standby();
   const drafts = [
     ["secrets/secret/?new=1", "Key 1"],
@@ -119,14 +119,28 @@ test("session: the drafts of every editor survive a seal", { cluster: true }, as
     await field(page, label).fill("90m");
     opened.push({ page, label });
   }
+
+  const results = [];
+  for (const [path, opener, action, reveal] of [
+    ["tokens", "Create token", "Create", "Reveal token"],
+    ["cluster", "Create join token", "Create join token", "Reveal join token"],
+  ] as const) {
+    const page = await t.admin(path, node);
+    await control(page, opener).click();
+    await control(page.getByRole("dialog"), action).click();
+    await control(page, reveal).waitFor();
+    results.push({ page, reveal });
+  }
+
   await node.kill();
   await node.start();
-  for (const { page } of opened) await see(page, "until the node is unsealed");
+  for (const { page } of [...opened, ...results]) await see(page, "until the node is unsealed");
   await t.cluster.heal();
   for (const { page, label } of opened) {
     await gone(page.getByText("This node is sealed"));
     assert.equal(await field(page, label).inputValue(), "90m");
   }
+  for (const { page, reveal } of results) await control(page, reveal).waitFor();
 });
 
 test(

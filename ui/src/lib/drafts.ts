@@ -1,5 +1,5 @@
-// Keeps unsaved input through a seal or a new login. A draft is only ever in this tab's memory. It returns
-// only to the session or the entity that wrote it, and signing out or switching namespaces erases it.
+// Keeps unsaved input and shown-once results through a seal or a new login. A draft is only ever in this tab's memory.
+// It returns only to the session or the entity that wrote it, and signing out or switching namespaces erases it.
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { node } from "../api/node";
 import { session, signOuts } from "../api/session";
@@ -8,8 +8,8 @@ import { backoffMilliseconds, sleep } from "./async";
 import { switchingTo } from "./router";
 import { Store } from "./store";
 
-/** `held` is set after a seal or the end of the session has closed the form, and `handedOver` until it first opens. */
-const drafts = new Map<string, { value: unknown; held: boolean; handedOver?: boolean }>();
+/** `held` is set while a draft waits for its form: after a seal, the end of the session, or `handOver`. */
+const drafts = new Map<string, { value: unknown; held: boolean }>();
 /** The entity that wrote the drafts. Empty if it is unknown, or the token has none. */
 let author = "";
 
@@ -55,14 +55,15 @@ addEventListener("beforeunload", (event) => hasHeldDrafts.value && event.prevent
 
 /** Gives input to the form with this key, which the caller opens next. */
 export function handOver(key: string, value: unknown): void {
-  drafts.set(key, { value, held: false, handedOver: true });
+  drafts.set(key, { value, held: true });
+  publish();
 }
 
 /** Like `useState`, for input that must outlast a seal or the session. `key` names the form and its object. */
 export function useDraft<T>(key: string, initial: () => T): [T, (value: T) => void] {
   const [value, setValue] = useState(() => {
     const waiting = drafts.get(key);
-    return waiting?.held || waiting?.handedOver ? (waiting.value as T) : initial();
+    return waiting?.held ? (waiting.value as T) : initial();
   });
   const owner = useRef(session.value);
   useLayoutEffect(() => {

@@ -19,7 +19,7 @@ export interface Loaded<T> {
   reload: () => void;
 }
 
-/** Returns whether an error leaves open that the data still exists, and that the token may read it. */
+/** Returns whether the data may still exist and be readable despite this error. */
 const isInconclusive = (error: ApiError): boolean => error.transient || error.isServerFault;
 
 /**
@@ -91,8 +91,8 @@ export function useResult<T>(inputs: unknown[]): [T | undefined, (result: T | un
 }
 
 /**
- * Tracks a task that the user starts, such as a save. Its error goes when `inputs` change. If the view closes before
- * the task fails, the page reports the error.
+ * Tracks a task that the user starts, such as a save. The error is cleared when `inputs` change. If the view closes
+ * before the task fails, the page reports the error.
  */
 export function useAction(inputs: unknown[] = []): Action {
   const [busy, setBusy] = useState(false);

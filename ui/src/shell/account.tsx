@@ -13,9 +13,9 @@ import { CliCommand, Countdown, Facts } from "../components/values";
 import { cli } from "../lib/command";
 import { useAction, useInterval, useNow } from "../lib/hooks";
 import { namespaceFlag, namespaceLabel, pageNamespace } from "../lib/namespace";
+import { maySignOut } from "../lib/sign-out";
 import { useStore } from "../lib/store";
 import { EnrollmentDialog, SELF_ENROLL_PATH } from "../screens/mfa/enrollment";
-import { maySignOut } from "./sign-out";
 import { theme } from "./theme";
 
 const LOOKUP_INTERVAL_MILLISECONDS = 30_000;

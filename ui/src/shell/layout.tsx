@@ -15,6 +15,7 @@ import { pageNamespace, ROOT } from "../lib/namespace";
 import { href, hrefIn, navigate, type Route, useRoute } from "../lib/router";
 import { useStore } from "../lib/store";
 import { SCREENS, screensIn } from "../screens";
+import { HeldTotpSecret } from "../screens/mfa/secret";
 import { Account, ExpiryWarning } from "./account";
 import { NamespaceGate } from "./namespace-gate";
 import { NamespaceSwitcher } from "./namespace-switcher";
@@ -126,6 +127,7 @@ export function Layout() {
           </Boundary>
         </NamespaceGate>
       </main>
+      <HeldTotpSecret />
     </div>
   );
 }

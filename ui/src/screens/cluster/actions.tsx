@@ -14,6 +14,7 @@ import { Countdown, download, Facts, SecretValue } from "../../components/values
 import { BackupService } from "../../gen/tenure/v1/backup_pb";
 import type { CreateJoinTokenResponse, Member } from "../../gen/tenure/v1/cluster_pb";
 import { cli } from "../../lib/command";
+import { useDraft } from "../../lib/drafts";
 import { useUntaken } from "../../lib/guard";
 import { cluster, seals } from "./model";
 
@@ -108,7 +109,7 @@ function JoinToken({ created, onClose }: { created: CreateJoinTokenResponse; onC
 }
 
 export function CreateJoinToken() {
-  const [created, setCreated] = useState<CreateJoinTokenResponse>();
+  const [created, setCreated] = useDraft<CreateJoinTokenResponse | undefined>("join token", () => undefined);
   return (
     <>
       <Operation

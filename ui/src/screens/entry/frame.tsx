@@ -6,6 +6,7 @@ import { Card } from "../../components/page";
 import { SnapshotNotice } from "../../components/snapshot-notice";
 import { Notice } from "../../components/states";
 import { hasHeldDrafts } from "../../lib/drafts";
+import { maySignOut } from "../../lib/sign-out";
 import { useStore } from "../../lib/store";
 
 /** The frame of the pages that need no token. */
@@ -39,7 +40,7 @@ export function EntryFrame({ title, children }: { title: string; children: Compo
         {children}
       </Card>
       {(signedIn || held) && (
-        <Button variant="quiet" icon="auth" onClick={() => signOut()}>
+        <Button variant="quiet" icon="auth" onClick={() => maySignOut() && signOut()}>
           {held ? "Discard changes and sign out" : "Sign out"}
         </Button>
       )}

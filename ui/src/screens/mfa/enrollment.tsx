@@ -1,9 +1,10 @@
-// Creates or removes an entity's TOTP secret. A new secret exists only in component state.
+// Creates or removes an entity's TOTP secret. A new secret exists only in this tab's memory.
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
 import { ApiError } from "../../api/errors";
 import { write } from "../../api/http";
+import { report } from "../../api/reports";
 import { Button, Form, SelectField, TextField } from "../../components/controls";
 import { ConfirmDialog, Dialog } from "../../components/dialog";
 import { Async, ErrorNotice, Notice } from "../../components/states";
@@ -14,7 +15,7 @@ import { useUnsavedWarning } from "../../lib/guard";
 import { useAction, useLoad } from "../../lib/hooks";
 import { href } from "../../lib/router";
 import { loadMethods, type MethodOption, METHODS_PATH } from "./methods";
-import { type TotpSecret, TotpSecretDialog } from "./secret";
+import { type TotpSecret, TotpSecretDialog, useEnrolled } from "./secret";
 
 export const ADMIN_ENROLL_PATH = `${METHODS_PATH}admin-generate`;
 const REMOVE_PATH = `${METHODS_PATH}admin-destroy`;
@@ -34,8 +35,14 @@ const writeCommand = (path: string, body: Record<string, string>): string =>
 const enrollPath = (entity?: Entity): string => (entity ? ADMIN_ENROLL_PATH : SELF_ENROLL_PATH);
 
 async function enroll(method: string, entity?: Entity): Promise<TotpSecret> {
-  const { data } = await write<TotpSecret | null>(enrollPath(entity), requestBody(method, entity));
-  if (data?.url) return data;
+  // Without a secret, the server's warning would repeat the error below.
+  const { data, warnings } = await write<TotpSecret | null>(enrollPath(entity), requestBody(method, entity), {
+    quiet: true,
+  });
+  if (data?.url) {
+    report(warnings ?? []);
+    return data;
+  }
 
   throw new ApiError(
     "invalid",
@@ -84,7 +91,7 @@ export function EnrollmentDialog({ entity, preferred = "", onClose }: Enrollment
   const can = useCan([path, REMOVE_PATH]);
   const methods = useLoad(loadMethods, []);
   const [input, setInput] = useState(preferred);
-  const [secret, setSecret] = useState<TotpSecret>();
+  const [enrolled, setEnrolled] = useEnrolled();
   const [removing, setRemoving] = useState(false);
   const action = useAction([input]);
   useUnsavedWarning(action.busy, "An MFA secret is being created, and it cannot be shown later. Discard it?");
@@ -94,11 +101,12 @@ export function EnrollmentDialog({ entity, preferred = "", onClose }: Enrollment
   const [methodId] = method;
   const mayEnroll = can(path, "update");
 
-  if (secret) return <TotpSecretDialog secret={secret} owner={entity?.name} onClose={onClose} />;
+  if (enrolled) return <TotpSecretDialog {...enrolled} onClose={onClose} />;
   if (removing && entity) return <RemovalDialog entity={entity} method={method} onClose={onClose} />;
 
+  const create = async () => setEnrolled({ secret: await enroll(methodId, entity), owner: entity?.name });
   const form = (options: MethodOption[] | null): ComponentChildren => (
-    <Form onSubmit={() => mayEnroll && action.run(() => enroll(methodId, entity).then(setSecret))}>
+    <Form onSubmit={() => mayEnroll && action.run(create)}>
       <p class="muted">Enrollment creates a secret for an authenticator app, and shows it only once.</p>
       {options ? (
         <SelectField label="MFA method" value={methodId} options={options} onInput={setInput} />

@@ -4,6 +4,7 @@ import { CloseButton, Dialog } from "../../components/dialog";
 import { QrCode } from "../../components/qr-code";
 import { Notice } from "../../components/states";
 import { Facts, SecretValue } from "../../components/values";
+import { useDraft } from "../../lib/drafts";
 import { useUntaken } from "../../lib/guard";
 
 const DISCARD_QUESTION = "The MFA secret cannot be shown again. Close it?";
@@ -15,11 +16,22 @@ export interface TotpSecret {
   barcode: string;
 }
 
-interface Props {
+interface Enrolled {
   secret: TotpSecret;
   /** The entity's name, unless it is the signed-in user. */
   owner?: string;
-  onClose: () => void;
+}
+
+type Props = Enrolled & { onClose: () => void };
+
+/** Holds a new secret through a seal, after which `HeldTotpSecret` shows it. */
+export const useEnrolled = () => useDraft<Enrolled | undefined>("mfa secret", () => undefined);
+
+/** Shows the secret whose dialog a seal has closed. The views that open that dialog do not reopen it. */
+export function HeldTotpSecret(): ComponentChildren {
+  const [enrolled, setEnrolled] = useEnrolled();
+
+  return enrolled && <TotpSecretDialog {...enrolled} onClose={() => setEnrolled(undefined)} />;
 }
 
 export function TotpSecretDialog({ secret: { url, barcode }, owner, onClose }: Props): ComponentChildren {

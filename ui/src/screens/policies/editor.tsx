@@ -194,7 +194,7 @@ function Editor({ stored }: { stored?: Draft }) {
     const name = named.name.toLowerCase();
     if (!hasSameContent(typed.current.draft, named))
       handOver(draftKey(name), { saved: { ...named, name }, draft: { ...typed.current.draft, name } });
-    handOver(testsKey(name), typed.current.tests);
+    if (typed.current.tests !== NO_TESTS) handOver(testsKey(name), typed.current.tests);
     navigate(href("policies", name), { replace: true });
   };
   const save = async () => {

@@ -1,5 +1,4 @@
 // Creates a token after a preview of its policies and expiry, and shows it once.
-import { useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
 import { Badge, Button, Checkbox, Form, TextField } from "../../components/controls";
 import { CloseButton, Dialog } from "../../components/dialog";
@@ -53,10 +52,11 @@ interface PreviewProps {
   input: TokenInput;
 }
 
-function PredictedExpiry({ prediction: { seconds }, creator, input }: PreviewProps) {
+function PredictedExpiry({ prediction: { seconds, needsTtl }, creator, input }: PreviewProps) {
   const now = useNow();
   const limit = parentExpiry(creator, input.orphan);
 
+  if (needsTtl) return <>Enter a TTL. Your token expires, so it cannot create one that never does.</>;
   if (seconds === undefined) return <span class="muted">Unknown{input.ttl.trim() === "" && " default TTL"}</span>;
   if (limit !== undefined && limit < now + seconds * 1000) return <WithParent until={limit} />;
   if (seconds === Infinity) return <Badge tone="danger">Never</Badge>;
@@ -66,7 +66,7 @@ function PredictedExpiry({ prediction: { seconds }, creator, input }: PreviewPro
 }
 
 function Preview(props: PreviewProps) {
-  const { access } = props.prediction;
+  const { access, mayBeUnconfined } = props.prediction;
 
   return (
     <section aria-label="The new token">
@@ -77,6 +77,14 @@ function Preview(props: PreviewProps) {
           ["Expires in", <PredictedExpiry {...props} />],
         ]}
       />
+      {mayBeUnconfined && (
+        <Notice tone="warning">
+          {props.creator.canConfine === undefined
+            ? "The cluster version could not be read. Below version 10, the token also gets"
+            : "The cluster version is below 10, so the token also gets"}{" "}
+          any policies of your entity and its groups.
+        </Notice>
+      )}
     </section>
   );
 }
@@ -155,7 +163,8 @@ function Fields({ input, onInput }: { input: TokenInput; onInput: (input: TokenI
 function risksOf(prediction?: Prediction): [label: string, hint: string][] {
   const risks: [string, string][] = [];
   if (prediction?.root) risks.push(["Create a root token", "It can do anything, and no policy can restrict it."]);
-  if (prediction?.seconds === Infinity) risks.push(["Let it never expire", "It works until someone revokes it."]);
+  if (prediction?.seconds === Infinity && !prediction.needsTtl)
+    risks.push(["Let it never expire", "It works until someone revokes it."]);
 
   return risks;
 }
@@ -174,7 +183,10 @@ function CreateDialog({
 }: CreateProps & { orphan: boolean; onClose: () => void }) {
   const initial: TokenInput = { name: "", policies: policy, withDefault: true, ttl: "1h", orphan };
   const [input, setInput] = useDraft("new token", () => initial);
-  const [result, setResult] = useState<{ created: CreatedToken; creator: Creator }>();
+  const [result, setResult] = useDraft<{ created: CreatedToken; creator: Creator } | undefined>(
+    "created token",
+    () => undefined,
+  );
   const state = useLoad(loadCreator, []);
   const task = useAction([input]);
   useUnsavedWarning(task.busy, "A token is being created, and it cannot be shown later. Discard it?");
@@ -183,7 +195,7 @@ function CreateDialog({
   const prediction = creator && predict(input, creator);
   const risks = risksOf(prediction);
   const [accepted = [], setAccepted] = useResult<string[]>([risks.join()]);
-  const blocked = !creator || risks.some(([label]) => !accepted.includes(label));
+  const blocked = !creator || prediction?.needsTtl === true || risks.some(([label]) => !accepted.includes(label));
 
   const create = async (known: Creator) => {
     setResult({ created: await createToken(input, known), creator: known });

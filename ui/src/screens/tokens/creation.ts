@@ -2,10 +2,12 @@
 import { loadCan } from "../../api/capabilities";
 import { observeClock } from "../../api/clock";
 import { ApiError, orElse } from "../../api/errors";
+import { inNamespace } from "../../api/grpc";
 import { write } from "../../api/http";
 import { homeNamespace } from "../../api/session";
 import type { TokenInfo } from "../../gen/tenure/v1/token_pb";
-import { pageNamespace } from "../../lib/namespace";
+import { pageNamespace, ROOT } from "../../lib/namespace";
+import { seals } from "../cluster/model";
 import { toSeconds } from "../generated/field-values";
 import { splitNames } from "../policies/model";
 import type { Access } from "./facts";
@@ -14,6 +16,7 @@ import { effectiveExpiry, tokens } from "./model";
 export const CREATE_PATH = "auth/token/create";
 export const ORPHAN_PATH = "auth/token/create-orphan";
 const TUNE_PATH = "sys/auth/token/tune";
+const CONFINEMENT_CLUSTER_VERSION = 10;
 
 export interface TokenInput {
   name: string;
@@ -28,13 +31,19 @@ export interface Creator {
   token?: TokenInfo;
   defaultSeconds?: number;
   maxSeconds?: number;
+  /** Whether the cluster version lets the server confine a token to its named policies. */
+  canConfine?: boolean;
   hasSudo: (path: string) => boolean;
 }
 
 export interface Prediction {
   /** Undefined if the token inherits policies that are unknown. */
   access?: Access;
+  /** Set if the token names policies, but may get those of the caller's entity too. */
+  mayBeUnconfined: boolean;
   root: boolean;
+  /** Set if the token would never expire, which a caller that expires cannot request. */
+  needsTtl: boolean;
   /** Infinite if the token has no TTL. Undefined for an unknown default, or an invalid duration. */
   seconds?: number;
 }
@@ -50,18 +59,21 @@ export interface CreatedToken {
 
 export async function loadCreator(signal: AbortSignal): Promise<Creator> {
   const can = await loadCan([CREATE_PATH, ORPHAN_PATH, TUNE_PATH]);
-  const [lookup, tuning] = await Promise.all([
+  const [lookup, tuning, seal] = await Promise.all([
     orElse(tokens.lookupSelf({}, { signal }), undefined, "denied"),
     can(TUNE_PATH, "read") && can(TUNE_PATH, "sudo")
       ? orElse(tokens.getTokenTuning({}, { signal }), undefined, "denied")
       : undefined,
+    seals.getSealStatus({}, inNamespace(ROOT, signal)).catch(() => undefined),
   ]);
+  const clusterVersion = seal?.status?.ha?.clusterVersion;
   observeClock(lookup?.token ? [lookup.token] : []);
 
   return {
     token: lookup?.token,
     defaultSeconds: tuning?.defaultLeaseTtl && Number(tuning.defaultLeaseTtl.seconds),
     maxSeconds: tuning?.maxLeaseTtl && Number(tuning.maxLeaseTtl.seconds),
+    canConfine: clusterVersion ? clusterVersion >= CONFINEMENT_CLUSTER_VERSION : undefined,
     hasSudo: (path) => can(path, "sudo"),
   };
 }
@@ -76,6 +88,16 @@ export const inheritsPolicies = (): boolean => homeNamespace() === pageNamespace
 
 const pathOf = ({ orphan }: TokenInput): string => (orphan ? ORPHAN_PATH : CREATE_PATH);
 
+/** Returns whether a child that inherits the caller's entity is certain to be confined. */
+const isConfined = (input: TokenInput, { token, canConfine }: Creator): boolean =>
+  token?.confined === true || (canConfine === true && splitNames(input.policies).length > 0);
+
+function mayBeUnconfined(input: TokenInput, creator: Creator): boolean {
+  const mayInheritEntity = inheritsPolicies() && !input.orphan && creator.token?.entityId !== "";
+
+  return mayInheritEntity && splitNames(input.policies).length > 0 && !isConfined(input, creator);
+}
+
 function predictAccess(input: TokenInput, creator: Creator): Access | undefined {
   const parent = inheritsPolicies() ? creator.token : undefined;
   const named = splitNames(input.policies.toLowerCase());
@@ -86,7 +108,7 @@ function predictAccess(input: TokenInput, creator: Creator): Access | undefined 
   else if (creator.hasSudo(pathOf(input)) || parent?.policies.includes("default")) names.add("default");
 
   const entityOwner = input.orphan || !parent?.entityId ? undefined : parent;
-  const confined = entityOwner !== undefined && (entityOwner.confined || named.length > 0);
+  const confined = entityOwner !== undefined && isConfined(input, creator);
   return {
     policies: names.has("root") ? ["root"] : [...names].sort(),
     identityPolicies: confined ? [] : (entityOwner?.identityPolicies ?? []),
@@ -99,8 +121,11 @@ export function predict(input: TokenInput, creator: Creator): Prediction {
   const root = access?.policies.includes("root") ?? false;
 
   const requested = toSeconds(input.ttl.trim());
-  if (requested === 0) return { access, root, seconds: root ? Infinity : creator.defaultSeconds };
-  return { access, root, seconds: requested && Math.min(requested, creator.maxSeconds ?? Infinity) };
+  const defaultSeconds = root ? Infinity : creator.defaultSeconds;
+  const seconds = requested === 0 ? defaultSeconds : requested && Math.min(requested, creator.maxSeconds ?? Infinity);
+  const needsTtl = seconds === Infinity && creator.token?.expireTime !== undefined;
+
+  return { access, mayBeUnconfined: mayBeUnconfined(input, creator), root, needsTtl, seconds };
 }
 
 interface Auth {
@@ -125,14 +150,13 @@ export async function createToken(input: TokenInput, creator: Creator): Promise<
   if (!auth) throw new ApiError("invalid", "The server returned no token.");
 
   const identityPolicies = auth.identity_policies ?? [];
-  const asksToConfine = policies.length > 0 || creator.token?.confined === true;
   return {
     token: auth.client_token,
     accessor: auth.accessor,
     access: {
       policies: auth.token_policies ?? [],
       identityPolicies,
-      confined: asksToConfine && auth.entity_id !== "" && identityPolicies.length === 0,
+      confined: isConfined(input, creator) && auth.entity_id !== "" && identityPolicies.length === 0,
     },
     expiresAt: auth.lease_duration > 0 ? Date.now() + auth.lease_duration * 1000 : undefined,
     orphan: auth.orphan,

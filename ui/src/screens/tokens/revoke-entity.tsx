@@ -18,6 +18,7 @@ import { cli } from "../../lib/command";
 import { plural } from "../../lib/format";
 import { useLoad } from "../../lib/hooks";
 import { href } from "../../lib/router";
+import { maySignOut } from "../../lib/sign-out";
 import { useStore } from "../../lib/store";
 import { Count, Impact } from "../leases/impact";
 import { MAX_TOKENS, tokens } from "./model";
@@ -210,6 +211,10 @@ function ConfirmRevocation({ id, name, run, onClose }: EntityDialogProps & { run
   const includesOwn = isOwnEntity || found?.tokens.some((each) => each.accessor === own?.accessor);
   const mayIncludeOwn = !complete || !own || own.batch;
 
+  const revoke = async () => {
+    if (!(includesOwn || mayIncludeOwn) || maySignOut()) await run();
+  };
+
   return (
     <ConfirmDialog
       title={`Revoke the tokens of ${name || found?.entityName || id}?`}
@@ -218,7 +223,7 @@ function ConfirmRevocation({ id, name, run, onClose }: EntityDialogProps & { run
       wide
       command={cli("token revoke", { entity: id })}
       confirmText="revoke"
-      run={run}
+      run={revoke}
       onClose={onClose}
     >
       <p>This revokes all of the entity's tokens, their descendants and their leases, and cannot be undone.</p>

@@ -8,6 +8,7 @@ import { Async, Notice } from "../../components/states";
 import { toast } from "../../components/toast";
 import { cli } from "../../lib/command";
 import { useLoad } from "../../lib/hooks";
+import { maySignOut } from "../../lib/sign-out";
 import { Count, Impact } from "../leases/impact";
 import { covers, directoryOf, type Lease, listLeases } from "../leases/model";
 import { LIST_PATH, listTokens, tokens } from "./model";
@@ -67,11 +68,14 @@ export function RevokeToken({
   const own = tokenInfo.value?.accessor;
   const isOwn = token.accessor === own;
   const count = state.data?.tokens.length ?? 0;
+  const includesOwn = isOwn || state.data?.tokens.some((each) => each.accessor === own);
   const revoke = async () => {
+    if (includesOwn && !maySignOut()) return;
+
     const { warnings } = await (isOwn ? tokens.revokeSelf({}) : tokens.revokeAccessor({ accessor: token.accessor }));
     if (isOwn) return signOut(["Your token was revoked.", ...warnings].join("\n"));
     const hadNoLeases = state.data?.hasAllLeases && state.data.leases.length === 0;
-    const pending = hadNoLeases ? "" : " Its credentials are removed in the background, as the Leases page shows.";
+    const pending = hadNoLeases ? "" : " Any leases that it had are revoked in the background.";
     toast(`Revoked ${token.displayName}.${pending}`);
     onRevoked();
     // The session's token may have been a descendant.
@@ -97,9 +101,7 @@ export function RevokeToken({
               <Count count={found.leases.length} noun="lease" exact={found.hasAllLeases} /> at once, and cannot be
               undone.
             </p>
-            {found.tokens.some((each) => each.accessor === own) && (
-              <Notice tone="danger">This includes your own token, so you will be signed out.</Notice>
-            )}
+            {includesOwn && <Notice tone="danger">This includes your own token, so you will be signed out.</Notice>}
             <div class="grid">
               <Impact title="Tokens" names={found.tokens.map((each) => each.displayName)} />
               <Impact title="Leases" names={found.leases.map((lease) => directoryOf(lease.id))} />
