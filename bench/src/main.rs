@@ -59,6 +59,8 @@ enum Run {
     Compare(runs::compare::Arguments),
     /// Measure throughput, memory, disk, recovery and cleanup with a million tokens
     Growth(runs::growth::Arguments),
+    /// Measure the pause in writes during restores of a million tokens
+    Restore(runs::restore::Arguments),
     /// Measure kv reads and memory during a state check of a million tokens
     StateCheck(runs::state_check::Arguments),
     /// Measure the pause in writes when the active node is killed
@@ -117,6 +119,7 @@ async fn run_benchmark(run: Run, dir: Option<PathBuf>) -> Outcome<()> {
     match run {
         Run::Compare(arguments) => runs::compare::run(arguments, &dir).await,
         Run::Growth(arguments) => runs::growth::run(arguments, &dir).await,
+        Run::Restore(arguments) => runs::restore::run(arguments, &dir).await,
         Run::StateCheck(arguments) => runs::state_check::run(arguments, &dir).await,
         Run::Failover(arguments) => runs::failover::run(arguments, &dir).await,
         Run::Fleet(arguments) => runs::fleet::run(arguments, &dir).await,

@@ -14,9 +14,12 @@ const RESTORE_FAILPOINTS: &[&str] = &[
     "swap::before",
     "swap::tables",
     "swap::ingested",
+    "swap::copied",
     "swap::before_current",
     "swap::after_current",
 ];
+/// Those that the leader passes before it proposes the restore.
+const DRAFT_FAILPOINTS: &[&str] = &["swap::tables", "swap::ingested"];
 
 type State = BTreeMap<String, String>;
 
@@ -84,14 +87,13 @@ fn killed_at_each_step_of_a_restore() {
             cluster.restart(victim);
             cluster.wait_active();
             cluster.wait_caught_up();
-            let after = dump_state(&cluster, victim);
-            // The restore entry was committed before any node applied it, so the crash cannot undo
-            // the restore.
-            assert!(after == saved, "{failpoint}: not the saved state");
-            assert_ne!(after, before);
+            assert_ne!(before, saved);
+            // Once the restore entry is committed, a crash cannot undo the restore.
+            let is_committed = !(victim_leads && DRAFT_FAILPOINTS.contains(failpoint));
+            let expected = if is_committed { &saved } else { &before };
             for index in 0..3 {
                 assert!(
-                    dump_state(&cluster, index) == saved,
+                    dump_state(&cluster, index) == *expected,
                     "{failpoint}: node {index}"
                 );
             }

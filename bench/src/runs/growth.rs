@@ -10,10 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tenure_tests::{
-    isolation,
-    server_cluster::{Outcome, tenure_binary, wait_until},
-};
+use tenure_tests::server_cluster::{Outcome, wait_until};
 
 use super::{format_millis, temp_dir};
 use crate::{
@@ -241,27 +238,6 @@ pub(super) fn format_mib(mib: u64) -> String {
     format!("{} MiB", format_count(mib as f64))
 }
 
-/// Runs a `tenure` command against the active node. Returns its output and how long it took.
-async fn run_cli(tenure: &mut Tenure, arguments: &[&str]) -> Outcome<(String, Duration)> {
-    let active = tenure.node_index(TargetNode::Active).await?;
-    let name = arguments.join(" ");
-
-    let started = Instant::now();
-    let output = isolation::command(tenure_binary()?)
-        .args(arguments)
-        .env("TENURE_ADDR", tenure.cluster.node(active)?.url())
-        .env("TENURE_TOKEN", tenure.keys.root.expose())
-        .output()
-        .map_err(|error| format!("failed to run `tenure {name}`: {error}"))?;
-    if !output.status.success() {
-        let error = String::from_utf8_lossy(&output.stderr);
-        return Err(format!("`tenure {name}` failed: {error}"));
-    }
-
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    Ok((text, started.elapsed()))
-}
-
 pub(super) async fn run_slice(
     tenure: &mut Tenure,
     fixture: &Fixture,
@@ -350,7 +326,9 @@ async fn remove_added_node(tenure: &mut Tenure) -> Outcome<()> {
     let mut node = tenure.cluster.nodes.pop().ok_or("the cluster is empty")?;
     node.kill();
 
-    run_cli(tenure, &["operator", "raft", "remove-peer", &node.name]).await?;
+    tenure
+        .run_cli(&["operator", "raft", "remove-peer", &node.name], "")
+        .await?;
     std::fs::remove_dir_all(&node.data)
         .map_err(|error| format!("failed to delete {}: {error}", node.data.display()))
 }

@@ -10,6 +10,7 @@ pub mod growth;
 pub mod namespaces;
 pub mod ready;
 pub mod replicas;
+pub mod restore;
 pub mod state_check;
 pub mod steady;
 pub mod transit;

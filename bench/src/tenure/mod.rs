@@ -1,6 +1,7 @@
 //! Tenure under load: a cluster of real server processes, and clients that use plain gRPC channels,
 //! as a third-party client would.
 
+mod cli;
 mod client;
 mod keep_alive;
 

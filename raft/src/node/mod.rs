@@ -46,7 +46,6 @@ mod survivors;
 mod voter_sets;
 mod watchdog;
 mod withdrawal;
-mod write_gate;
 mod writer;
 
 use std::{

@@ -279,13 +279,16 @@ impl Node {
     }
 
     /// Returns the name and free disk bytes of this node and of each member that reported them
-    /// recently.
-    pub(super) async fn free_space_by_member(&self) -> io::Result<Vec<(String, u64)>> {
+    /// recently. `own_bytes` of this node's files count as free.
+    pub(super) async fn free_space_by_member(
+        &self,
+        own_bytes: u64,
+    ) -> io::Result<Vec<(String, u64)>> {
         let dir = self.shared.config.data_dir.clone();
         let local_space = spawn_blocking(move || files::disk_space(&dir)).await;
         let mut free = vec![(
             "this node".to_owned(),
-            local_space.map_err(io::Error::other)??.free,
+            local_space.map_err(io::Error::other)??.free + own_bytes,
         )];
 
         let Some(core) = self.core() else {

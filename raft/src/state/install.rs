@@ -3,7 +3,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use super::{Generation, Inner, StateError, generation, open};
+use super::{Inner, StateError, generation, open};
 use crate::{
     data_dir::{database_dir, files},
     identity,
@@ -96,14 +96,7 @@ fn prepare(
     }
     files::sync_dir(dir)?;
 
-    let new = Generation::open(
-        dir.to_path_buf(),
-        number,
-        &inner.cache,
-        &inner.cluster_id,
-        inner.rows_read.clone(),
-        inner.closer.clone(),
-    )?;
+    let new = inner.open_generation(dir.to_path_buf(), number)?;
 
     let membership = generation::read_membership(new.db()?)?;
     let view = View::pin(Arc::new(new))?;

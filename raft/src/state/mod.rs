@@ -4,7 +4,7 @@
 //! - [`generation`]: one database, used until the next snapshot install or restore.
 //! - [`apply`]: turns committed entries into one atomic write.
 //! - [`machine`]: the state machine that openraft drives.
-//! - [`restore`]: replaces all application records with those of a backup.
+//! - [`restore`], [`restore_draft`]: replace all application records with those of a backup.
 //! - [`open`], [`install`]: track the current generation across crashes.
 //! - [`deleted_rows`], [`compactor`]: return the space of deleted rows.
 //! - [`integrity`]: finds damaged files.
@@ -24,6 +24,7 @@ mod machine;
 mod open;
 mod replica;
 mod restore;
+mod restore_draft;
 mod rows_read;
 #[cfg(test)]
 mod tests;
@@ -31,7 +32,7 @@ mod tests;
 use std::{
     any::Any,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, atomic::Ordering},
 };
 
 use arc_swap::ArcSwap;
@@ -52,6 +53,7 @@ pub(crate) use self::{
     generation::{AppliedRecord, Generation, read_applied},
     integrity::open_copy,
     open::{check_current, copy_aside, open_stored, set_aside},
+    restore_draft::RestoreDraft,
     rows_read::RowsRead,
 };
 use crate::{
@@ -164,9 +166,24 @@ struct Inner {
     membership: Mutex<StoredMembership>,
     snapshot: Mutex<Option<SnapshotDir>>,
     checks: CheckRecords,
+    /// The drafts of the restores that this node has started.
+    restore_drafts: Mutex<Vec<Weak<RestoreDraft>>>,
 }
 
 impl Inner {
+    /// Opens the database in `dir`, or creates an empty one.
+    fn open_generation(&self, dir: PathBuf, number: u64) -> Result<Generation, StateError> {
+        let (rows_read, closer) = (self.rows_read.clone(), self.closer.clone());
+        Generation::open(
+            dir,
+            number,
+            &self.cache,
+            &self.cluster_id,
+            rows_read,
+            closer,
+        )
+    }
+
     /// Lets the observer load the state of a new generation, before `view` is published.
     fn reset_observer(self: &Arc<Self>, view: &View) {
         report_state(view);
@@ -185,6 +202,12 @@ impl Inner {
 
     fn membership(&self) -> MutexGuard<'_, StoredMembership> {
         self.membership
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn restore_drafts(&self) -> MutexGuard<'_, Vec<Weak<RestoreDraft>>> {
+        self.restore_drafts
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }

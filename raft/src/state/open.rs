@@ -87,6 +87,7 @@ impl State {
                 membership: Mutex::new(membership),
                 snapshot: Mutex::new(newest_snapshot),
                 checks: Default::default(),
+                restore_drafts: Mutex::default(),
             }),
             unpublished_view: None,
         };

@@ -85,6 +85,8 @@ pub(super) async fn correct(
         })
         .await?;
 
+    restore.prepare().await?;
+
     // Catch up before the pause, so that little is left for it.
     let changed = restore.take_changed_keys(deadline).await?;
     steps

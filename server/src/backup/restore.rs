@@ -141,8 +141,11 @@ async fn restore_unaudited(
             (v1::RestoreMode::Corrected, Some(corrected))
         }
     };
+    if corrected.is_none() {
+        restore.prepare().await.map_err(Error::from)?;
+    }
     let (report, paused_at) = corrected.unzip();
-    let pause_ms = paused_at.map(|at| at.elapsed().as_millis());
+    let paused_at = paused_at.unwrap_or_else(Instant::now);
 
     let revision = activate(pipeline, options, context, &mut restore, &verified, txn).await?;
 
@@ -151,7 +154,7 @@ async fn restore_unaudited(
         snapshot_revision = summary.revision,
         records = summary.records,
         mode = mode.as_str_name(),
-        pause_ms,
+        pause_ms = paused_at.elapsed().as_millis(),
         forced = options.force,
         sealed = seals_nodes,
         remote = context.remote,

@@ -54,6 +54,7 @@ const PATHS: &[&str] = &[
     "restore applied",
     "restore caught up with concurrent writes",
     "restore staged corrections",
+    "restore used an earlier draft",
     "role change proposed",
     "several entries applied in one write",
     "snapshot built",

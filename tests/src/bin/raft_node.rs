@@ -538,6 +538,7 @@ impl Service {
         let mut restore = self.node.begin_restore().await.map_err(rejected)?;
         restore.push(&file).await.map_err(rejected)?;
         let verified = restore.verify(|_| {}).await.map_err(rejected)?;
+        restore.prepare().await.map_err(rejected)?;
         let marker_write = Op::Put {
             key: storage_key("held"),
             value: Bytes::from_static(b"x"),

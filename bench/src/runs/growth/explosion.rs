@@ -10,7 +10,7 @@ use std::{
 use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
 use tokio::time::sleep;
 
-use super::{ROUNDS, disk_usage, format_mib, run_cli, run_slice};
+use super::{ROUNDS, disk_usage, format_mib, run_slice};
 use crate::{
     memory, metrics,
     operation::TargetNode,
@@ -89,12 +89,14 @@ pub(super) async fn run(
 }
 
 async fn find_and_revoke(tenure: &mut Tenure, report: &mut Report) -> Outcome<()> {
-    let (counts, finding) = run_cli(tenure, &["token", "count", "-by=path"]).await?;
+    let (counts, finding) = tenure.run_cli(&["token", "count", "-by=path"], "").await?;
     if !counts.contains(SOURCE) {
         return Err(format!("`token count` did not list {SOURCE}:\n{counts}"));
     }
 
-    let (_, revoking) = run_cli(tenure, &["lease", "revoke", "-prefix", SOURCE]).await?;
+    let (_, revoking) = tenure
+        .run_cli(&["lease", "revoke", "-prefix", SOURCE], "")
+        .await?;
 
     for (name, time) in [
         ("Find the source", finding),

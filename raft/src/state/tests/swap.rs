@@ -122,7 +122,10 @@ fn corrected_entries(file: &[u8], corrections: &[u8], sha256: &[u8]) -> Vec<Entr
 
 #[tokio::test]
 async fn corrections_apply_with_their_revisions_or_not_at_all() {
-    for is_intact in [true, false] {
+    // A draft from before the final entry has none of the corrections, or all.
+    let drafts = [None, Some(0), Some(1)];
+    let cases = drafts.map(|drafted| [(drafted, true), (drafted, false)]);
+    for (drafted, is_intact) in cases.into_iter().flatten() {
         let dir = TempDir::new().unwrap();
         let (state, mut machine, _) = open(dir.path());
         let (mut expected, file) = backup_then_modify(&mut machine, &state).await;
@@ -148,11 +151,51 @@ async fn corrections_apply_with_their_revisions_or_not_at_all() {
         let chunk = prost::Message::encode_to_vec(&internal::Corrections { corrections });
         let hashed = if is_intact { &chunk[..] } else { b"other" };
         let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, hashed);
-        let entries = corrected_entries(&file, &chunk, digest.as_ref());
+        let mut entries = corrected_entries(&file, &chunk, digest.as_ref());
+        let activation = entries.split_off(entries.len() - 1);
+        let chunks = entries.len() as u64 - 1;
+        apply(&mut machine, entries).await.unwrap();
 
-        assert_eq!(apply(&mut machine, entries).await.is_ok(), is_intact);
+        let draft = drafted.map(|corrections| {
+            let staged = state.view().unwrap();
+            state.draft_restore(&staged, RESTORE, chunks, corrections)
+        });
+        let draft = draft.transpose().unwrap();
+        assert_eq!(rows(&state), live);
+
+        assert_eq!(apply(&mut machine, activation).await.is_ok(), is_intact);
         assert_eq!(rows(&state), if is_intact { expected } else { live });
+
+        drop((draft, state, machine));
+        assert_eq!(dir.path().join("incoming").read_dir().unwrap().count(), 0);
     }
+}
+
+/// Writes wait while the final entry is applied, so that must not read the file again.
+#[tokio::test]
+async fn a_restore_with_a_draft_reads_no_chunk_of_the_file() {
+    let dir = TempDir::new().unwrap();
+    let (state, mut machine, _) = open(dir.path());
+    let (saved, file) = backup_then_modify(&mut machine, &state).await;
+    let mut entries = corrected_entries(
+        &file,
+        b"",
+        aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, b"").as_ref(),
+    );
+    let chunks = entries.len() as u64 - 2;
+    let mut last = entries.split_off(entries.len() - 2);
+    apply(&mut machine, entries).await.unwrap();
+
+    let staged = state.view().unwrap();
+    let _draft = state.draft_restore(&staged, RESTORE, chunks, 0).unwrap();
+    let writes = vec![
+        delete_range(&staging::key(&RESTORE, 0), &staging::key(&RESTORE, chunks)),
+        put(&staging::correction_key(&RESTORE, 0), b"", None),
+    ];
+    last[0] = command_entry(33 + chunks, &command(7, 32 + chunks, vec![writes]));
+
+    apply(&mut machine, last).await.unwrap();
+    assert_eq!(rows(&state), saved);
 }
 
 #[tokio::test]

@@ -9,8 +9,11 @@ use std::{collections::BTreeSet, sync::Arc};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::{Active, Node, RestoreError, Writer};
-use crate::batch::{Gate, KeyFilter};
+use super::RestoreError;
+use crate::{
+    batch::{Gate, KeyFilter},
+    node::{Active, Node, Writer},
+};
 
 /// Records and pauses the active node's writes, until it is dropped.
 pub(super) struct WriteGate {

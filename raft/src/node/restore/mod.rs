@@ -6,11 +6,15 @@
 //! Before the activation, the caller can stage corrections to the backup's records. The same entry
 //! applies them.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+mod correct;
+mod error;
+mod space;
+mod write_gate;
+
+use std::{sync::Arc, time::Duration};
 
 use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
-use prost::Message;
 use tenure_platform::{blocking::spawn_blocking, limit};
 use tenure_proto::internal as wire;
 use tokio::{
@@ -18,18 +22,19 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Node, write_gate::WriteGate};
+pub use self::error::RestoreError;
+use self::{space::CHUNKS_PER_SPACE_CHECK, write_gate::WriteGate};
+use super::Node;
 use crate::{
     backup::{
-        BackupFrame, FormatError, FrameIndex, StagedRecords, Summary, is_backed_up,
+        BackupFrame, FrameIndex, StagedRecords, Summary,
         staging::{self, RestoreId, StagedError},
     },
-    batch::{ActivateRestore, KeyFilter, Proposal, Rejection, SubmitError},
-    limits::{
-        CORRECTIONS_CLUSTER_VERSION, RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES,
-        RESTORE_DISK_FREE_BYTES,
-    },
-    txn::{Op, ReadSet, Record, Txn},
+    batch::{ActivateRestore, Proposal, Rejection, SubmitError},
+    data_dir::database_dir,
+    limits::{RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES},
+    state::{RestoreDraft, StateError},
+    txn::{Op, ReadSet, Txn},
     types::Revision,
     uncommitted::Visibility,
     view::View,
@@ -41,80 +46,6 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay before a chunk is retried after the queue was full.
 const CHUNK_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// Number of chunks between free space checks.
-const CHUNKS_PER_SPACE_CHECK: u64 = 16;
-/// Disk space reserved for RocksDB's background writes, as a multiple of the staged bytes. Each
-/// staged byte may still be flushed and compacted, in both the log and the old state.
-const BACKGROUND_WRITE_FACTOR: u64 = 4;
-/// Upper bound for that space: RocksDB flushes and compacts a limited number of files at a time.
-const BACKGROUND_WRITE_BYTES_MAX: u64 = 2 << 30;
-
-/// An error from a restore. Nothing was restored, unless it is [`SubmitError::MaybeApplied`].
-#[derive(Debug, thiserror::Error)]
-pub enum RestoreError {
-    /// Another restore is in progress.
-    #[error("another restore is in progress")]
-    Busy,
-    /// This node is not active.
-    #[error("this node is not the active node")]
-    NotActive,
-    /// The chunks do not form a valid backup file.
-    #[error(transparent)]
-    Format(#[from] FormatError),
-    /// Members may not support the snapshot's data formats.
-    #[error("the snapshot has cluster version {snapshot}, but the cluster is at version {cluster}")]
-    ClusterVersionTooLow {
-        /// Cluster version of the snapshot.
-        snapshot: u32,
-        /// Version of this cluster.
-        cluster: u32,
-    },
-    /// Members may not support corrections.
-    #[error(
-        "credentials have changed since the snapshot, and only cluster version \
-         {CORRECTIONS_CLUSTER_VERSION} can keep those changes"
-    )]
-    CorrectionsUnsupported,
-    /// The snapshot exceeds the size limit.
-    #[error("the snapshot exceeds the limit of {RESTORE_BYTES_MAX} bytes")]
-    TooLarge,
-    /// A member has too little free disk space.
-    #[error(
-        "not enough disk space on {member} for this restore: {free} bytes are free, \
-         {needed} needed; nothing was restored. Free up space or enlarge the disk, then \
-         retry"
-    )]
-    DiskFull {
-        /// Name of the member.
-        member: String,
-        /// Free bytes.
-        free: u64,
-        /// Required bytes.
-        needed: u64,
-    },
-    /// Leadership changed, and the staged chunks were lost.
-    #[error("leadership changed during the restore, nothing was restored: {0}")]
-    Lost(String),
-    /// A record that the final transaction read was modified concurrently.
-    #[error("the restore conflicted with a concurrent write; nothing was restored")]
-    Changed,
-    /// Committing the final entry or an earlier one failed.
-    #[error(transparent)]
-    Submit(#[from] SubmitError),
-    /// A disk error or unreadable data.
-    #[error("restore: {0}")]
-    Failed(String),
-}
-
-impl From<StagedError> for RestoreError {
-    fn from(error: StagedError) -> Self {
-        match error {
-            StagedError::Format(error) => Self::Format(error),
-            StagedError::Missing(_) => Self::Lost(error.to_string()),
-            StagedError::View(error) => Self::Failed(error.to_string()),
-        }
-    }
-}
 
 /// A restore in progress. If dropped before it is activated, it deletes its staged chunks.
 pub struct Restore {
@@ -128,6 +59,9 @@ pub struct Restore {
     corrections: u64,
     corrections_digest: digest::Context,
     gate: Option<WriteGate>,
+    /// Held so that the final entry finds it.
+    draft: Option<Arc<RestoreDraft>>,
+    draft_bytes: u64,
     /// The restore lock. On drop, it moves to the cleanup task.
     guard: Option<OwnedMutexGuard<()>>,
 }
@@ -138,8 +72,6 @@ pub struct VerifiedBackup {
     pub summary: Summary,
     /// The file's records.
     pub records: Arc<StagedRecords>,
-    /// Revision of the view that the chunks were verified in.
-    read_revision: Revision,
 }
 
 impl Node {
@@ -171,6 +103,8 @@ impl Node {
             corrections: 0,
             corrections_digest: digest::Context::new(&SHA256),
             gate: None,
+            draft: None,
+            draft_bytes: 0,
             guard: Some(guard.map_err(|_| RestoreError::Busy)?),
         };
 
@@ -268,26 +202,6 @@ impl Restore {
         }
     }
 
-    /// Checks every member's free space, because a node stops when its disk is full. Activating the
-    /// restore writes a second copy of all records, while the log and the old state keep their
-    /// files for a while.
-    async fn check_disk_space(&self) -> Result<(), RestoreError> {
-        let needed = space_needed(self.bytes);
-        let free = self
-            .node
-            .free_space_by_member()
-            .await
-            .map_err(|error| RestoreError::Failed(error.to_string()))?;
-        match member_short_of_space(free, needed) {
-            None => Ok(()),
-            Some((member, free)) => Err(RestoreError::DiskFull {
-                member,
-                free,
-                needed,
-            }),
-        }
-    }
-
     /// Reads back and verifies the staged chunks, after all bytes have been pushed. Passes each
     /// frame to `inspect`.
     ///
@@ -327,7 +241,6 @@ impl Restore {
 
             Ok(VerifiedBackup {
                 summary,
-                read_revision: view.revision(),
                 records: Arc::new(StagedRecords::new(view, id, chunk_bytes, index)),
             })
         });
@@ -335,87 +248,44 @@ impl Restore {
         read.await.map_err(|error| failed(error.to_string()))?
     }
 
-    /// Starts to record the keys that are written in these ranges, for [`Self::take_changed_keys`].
-    /// From now on, the restore fails if this node's activation ends.
+    /// Builds this node's new state from the verified file and the corrections so far, while writes
+    /// continue. Otherwise, writes wait for that work during the activation.
     ///
     /// # Errors
-    /// This node is not active.
-    pub fn watch_writes(&mut self, ranges: Vec<(Bytes, Bytes)>) -> Result<(), RestoreError> {
-        self.gate = None;
-        self.gate = Some(WriteGate::open(&self.node, ranges)?);
+    /// A disk is too full or fails, or the chunks were deleted by another active node.
+    pub async fn prepare(&mut self) -> Result<(), RestoreError> {
+        self.check_disk_space().await?;
+
+        let staged = self.staged_view()?;
+        let state = self
+            .node
+            .core()
+            .ok_or(RestoreError::NotActive)?
+            .state
+            .clone();
+        let (id, chunks, corrections) = (self.id, self.chunks, self.corrections);
+        let built = spawn_blocking(move || {
+            let draft = state.draft_restore(&staged, id, chunks, corrections)?;
+            Ok::<_, StateError>((database_dir::size_bytes(draft.path())?, draft))
+        });
+
+        let failed = RestoreError::Failed;
+        let built = built.await.map_err(|error| failed(error.to_string()))?;
+        let (bytes, draft) = built.map_err(|error| failed(error.to_string()))?;
+        self.draft = Some(draft);
+        self.draft_bytes = bytes;
         Ok(())
     }
 
-    /// Makes writes to the selected application records wait, until the restore is activated or
-    /// dropped. Call [`Self::take_changed_keys`] next, to wait for the writes in progress.
-    ///
-    /// # Errors
-    /// [`Self::watch_writes`] was not called.
-    pub fn pause_writes(&self, keys: KeyFilter) -> Result<(), RestoreError> {
-        self.gate()?.pause(keys);
-        Ok(())
-    }
-
-    /// Returns the watched keys that were written since the last call. Any view that is taken
-    /// afterwards includes all writes from before this call.
-    ///
-    /// # Errors
-    /// Leadership changed, the deadline passed, or too many keys were written.
-    pub async fn take_changed_keys(
-        &self,
-        deadline: Instant,
-    ) -> Result<BTreeSet<Bytes>, RestoreError> {
-        self.gate()?.take_changed(&self.node, deadline).await
-    }
-
-    fn gate(&self) -> Result<&WriteGate, RestoreError> {
-        let gate = self.gate.as_ref();
-        gate.ok_or_else(|| RestoreError::Failed("writes are not watched".to_owned()))
-    }
-
-    /// Stages one chunk of changes to the backup's records. `None` deletes a record, and a later change
-    /// to a key replaces an earlier one. The chunk must fit in a transaction.
-    ///
-    /// # Errors
-    /// The cluster version is too low, a disk is too full, or this node is no longer active.
-    pub async fn correct(
-        &mut self,
-        changes: Vec<(Bytes, Option<Record>)>,
-    ) -> Result<(), RestoreError> {
-        let view = self.node.view().map_err(|_| RestoreError::NotActive)?;
-        if view.cluster_version() < CORRECTIONS_CLUSTER_VERSION {
-            return Err(RestoreError::CorrectionsUnsupported);
-        }
-        drop(view);
-
-        // Every node would stop at a key that it cannot apply.
-        if !changes.iter().all(|(key, _)| is_backed_up(key)) {
-            let problem = "a correction has a reserved key";
-            return Err(RestoreError::Failed(problem.to_owned()));
-        }
-
-        let chunk = Bytes::from(encode_corrections(changes));
-        self.bytes = self.bytes.saturating_add(chunk.len() as u64);
-        if (self.corrections + 1).is_multiple_of(CHUNKS_PER_SPACE_CHECK) {
-            self.check_disk_space().await?;
-        }
-
-        let key = staging::correction_key(&self.id, self.corrections);
-        self.commit_chunk(key, chunk.clone()).await?;
-        self.corrections += 1;
-        self.corrections_digest.update(&chunk);
-        Ok(())
-    }
-
-    /// Returns a revision at which all chunks were staged. Chunks are only ever deleted together, so
-    /// the first one stands for all.
-    fn staged_revision(&self) -> Result<Revision, RestoreError> {
+    /// Returns a view in which all chunks are staged. Chunks are only ever deleted together, so the
+    /// first one stands for all.
+    fn staged_view(&self) -> Result<View, RestoreError> {
         let view = self.node.view().map_err(|_| RestoreError::NotActive)?;
         let is_staged = view.contains_key(&staging::key(&self.id, 0));
         if !is_staged.map_err(StagedError::from)? {
             return Err(StagedError::Missing(0).into());
         }
-        Ok(view.revision())
+        Ok(view)
     }
 
     /// Replaces all application records with those in the file, atomically on all nodes, and
@@ -431,15 +301,12 @@ impl Restore {
         txn: Txn,
         deadline: Instant,
     ) -> Result<Revision, RestoreError> {
-        let (writer, staged_revision) = match &self.gate {
-            // Corrections were staged after the verification, and other writes may have filled the
-            // conflict window since.
-            Some(gate) => (gate.writer(&self.node)?, self.staged_revision()?),
-            None => {
-                let writer = self.node.writer().ok_or(RestoreError::NotActive)?;
-                (writer, verified.read_revision)
-            }
+        let writer = match &self.gate {
+            Some(gate) => gate.writer(&self.node)?,
+            None => self.node.writer().ok_or(RestoreError::NotActive)?,
         };
+        // Other writes may have filled the conflict window since the verification.
+        let staged_revision = self.staged_view()?.revision();
         let corrections_sha256 = match self.corrections {
             0 => Bytes::new(),
             _ => Bytes::copy_from_slice(self.corrections_digest.clone().finish().as_ref()),
@@ -460,7 +327,6 @@ impl Restore {
                 corrections_sha256,
             },
             revision: verified.summary.revision,
-            // The chunks must be unchanged since they were verified.
             staged: (staged_revision, chunks),
         };
 
@@ -499,42 +365,6 @@ impl Restore {
     }
 }
 
-fn encode_corrections(changes: Vec<(Bytes, Option<Record>)>) -> Vec<u8> {
-    let corrections = changes.into_iter().map(|(key, record)| match record {
-        Some(record) => wire::Correction {
-            key,
-            value: Some(record.value),
-            create_revision: record.create_revision,
-            mod_revision: record.mod_revision,
-        },
-        None => wire::Correction {
-            key,
-            ..wire::Correction::default()
-        },
-    });
-
-    let corrections = corrections.collect();
-    wire::Corrections { corrections }.encode_to_vec()
-}
-
-/// Returns the free space that a node needs once it has staged a snapshot of `bytes`.
-///
-/// A committed restore cannot be undone, and a node that fills its disk while applying it fails again
-/// at every start. Besides the new state, the disk must therefore hold the flushes and compactions
-/// that staging has set off in the log and in the old state. Their input files stay until they finish.
-fn space_needed(bytes: u64) -> u64 {
-    let background = bytes.saturating_mul(BACKGROUND_WRITE_FACTOR);
-    let background = background.min(BACKGROUND_WRITE_BYTES_MAX);
-    bytes.saturating_add(background + RESTORE_DISK_FREE_BYTES)
-}
-
-/// Returns the member with the least free space, if that is less than `needed`.
-fn member_short_of_space(free: Vec<(String, u64)>, needed: u64) -> Option<(String, u64)> {
-    free.into_iter()
-        .min_by_key(|(_, free)| *free)
-        .filter(|(_, free)| *free < needed)
-}
-
 impl Drop for Restore {
     fn drop(&mut self) {
         // Writes resume before the next restore can take the lock.
@@ -552,36 +382,5 @@ impl Drop for Restore {
                 }
             });
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_space_needed_includes_background_writes() {
-        const MIB: u64 = 1 << 20;
-        assert_eq!(space_needed(0), 64 * MIB);
-        assert_eq!(space_needed(128 * MIB), (128 + 512 + 64) * MIB);
-        assert_eq!(space_needed(10_240 * MIB), (10_240 + 2_048 + 64) * MIB);
-    }
-
-    /// Guards against checking only this node's disk.
-    #[test]
-    fn any_member_short_of_space_is_reported() {
-        let free = |members: &[(&str, u64)]| -> Vec<(String, u64)> {
-            members
-                .iter()
-                .map(|(name, free)| ((*name).to_owned(), *free))
-                .collect()
-        };
-        assert_eq!(
-            member_short_of_space(free(&[("a", 10), ("b", 10)]), 10),
-            None
-        );
-        assert_eq!(member_short_of_space(free(&[]), 10), None);
-        let short = member_short_of_space(free(&[("a", 99), ("b", 9), ("c", 8)]), 10);
-        assert_eq!(short, Some(("c".to_owned(), 8)));
     }
 }
