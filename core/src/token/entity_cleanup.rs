@@ -26,6 +26,8 @@ pub struct EntityCursor {
 enum Position {
     Tokens(Option<TokenHash>),
     Leases(Option<(NameChain, NameChain)>),
+    /// Only if a later revocation needs another pass, because that could go on forever.
+    Tombstones(Option<RevokedEntity>),
 }
 
 /// Plans one step of [`CleanupTask::Entities`], revoking at most `limit` rows. Responds with the next
@@ -67,7 +69,14 @@ pub fn clean_up_entities(
                 limit,
                 is_revoked,
             )?;
-            last.map(|last| Position::Leases(Some(last)))
+            match last {
+                None => (revision != latest).then_some(Position::Tombstones(None)),
+                last => Some(Position::Leases(last)),
+            }
+        }
+        Position::Tombstones(after) => {
+            delete_old_tombstones(context, &mut txn, after.as_ref(), limit, revision)?
+                .map(|last| Position::Tombstones(Some(last)))
         }
     };
 
@@ -112,6 +121,26 @@ pub fn delete_old_entity_tombstones(
     after: Option<&RevokedEntity>,
     limit: usize,
 ) -> Result<Plan<Option<RevokedEntity>>, TokenError> {
+    // Every revocation writes the task, and so conflicts with this step.
+    let task = context
+        .view
+        .mod_revision::<CleanupQueue>(&CleanupTask::Entities)?;
+    let cleaned_up_to = task.is_none().then_some(u64::MAX);
+
+    let mut txn = Txn::default();
+    let response = delete_old_tombstones(context, &mut txn, after, limit, cleaned_up_to)?;
+    Ok(Plan { txn, response })
+}
+
+/// Deletes those of the next `limit` tombstones that are past their retention, and no newer than the
+/// revision `cleaned_up_to`. Returns the last one visited.
+fn delete_old_tombstones(
+    context: Context<'_>,
+    txn: &mut Txn,
+    after: Option<&RevokedEntity>,
+    limit: usize,
+    cleaned_up_to: Option<u64>,
+) -> Result<Option<RevokedEntity>, TokenError> {
     let view = context.view;
     let (mut start, end) = range_of::<EntityTombstones>(&[]);
     if let Some(after) = after {
@@ -119,20 +148,11 @@ pub fn delete_old_entity_tombstones(
     }
     let rows = view.peek::<EntityTombstones>((start, end), limit)?;
 
-    // Every revocation writes the task, and so conflicts with this step.
-    let is_clean = view
-        .mod_revision::<CleanupQueue>(&CleanupTask::Entities)?
-        .is_none();
-
-    let mut txn = Txn::default();
     for row in &rows {
-        if is_clean && retained_until(row.value) <= context.now {
+        if Some(row.mod_revision) <= cleaned_up_to && retained_until(row.value) <= context.now {
+            view.depend_on::<EntityTombstones>(&row.key);
             txn.delete::<EntityTombstones>(&row.key);
         }
     }
-
-    Ok(Plan {
-        txn,
-        response: rows.last().map(|row| row.key),
-    })
+    Ok(rows.last().map(|row| row.key))
 }

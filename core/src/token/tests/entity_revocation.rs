@@ -159,6 +159,28 @@ fn a_revocation_during_cleanup_gets_its_own_pass_and_keeps_its_tombstone() {
 }
 
 #[test]
+fn old_tombstones_are_deleted_although_every_pass_sees_a_new_revocation() {
+    let (mut cluster, root, mount) = TestCluster::with_auth_method(3);
+    for user in ["ann", "bob"] {
+        cluster
+            .log_in(&mount, user, TokenParams::default())
+            .unwrap();
+    }
+    cluster.revoke_entity(&root, "ann").unwrap();
+
+    let mut cursor = cluster.entity_step(None);
+    cluster.revoke_entity(&root, "bob").unwrap();
+    cluster.wait("2000h");
+    while cursor.is_some() {
+        cursor = cluster.entity_step(cursor);
+    }
+
+    // The second tombstone is old too, but its own pass is still to come.
+    assert_eq!(cluster.rows::<EntityTombstones>().len(), 1);
+    assert_eq!(cluster.rows::<CleanupQueue>().len(), 1);
+}
+
+#[test]
 fn a_request_conflicts_with_the_revocation_but_cannot_delay_it() {
     let (mut cluster, root, mount) = TestCluster::with_auth_method(4);
     cluster.write_policy(
