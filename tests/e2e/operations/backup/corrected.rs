@@ -4,7 +4,7 @@ use std::fs;
 
 use tenure_client::proto::RestoreMode;
 use tenure_client::{Client, Code, Secret};
-use tenure_tests::server_cluster::ServerOptions;
+use tenure_tests::server_cluster::{ServerOptions, WAIT_TIMEOUT, wait_until};
 
 use super::interfaces::run_cli;
 use super::{get_cubbyhole, put_cubbyhole, restore, restore_exact, save};
@@ -62,6 +62,43 @@ fn revocations_before_and_during_a_restore_hold_on_every_node() {
             node.ensure_accepts(&kept).await?;
             for token in &revoked {
                 node.ensure_rejects(token).await?;
+            }
+        }
+        Ok(())
+    });
+}
+
+/// Building the new state takes time in proportion to the snapshot. Here it never finishes.
+#[test]
+fn tokens_are_renewed_while_a_restore_builds_its_state() {
+    run(async |scenario| {
+        let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
+        let variable = ("FAILPOINTS".to_owned(), "swap::tables=pause".to_owned());
+        cluster.node_mut(0)?.environment.push(variable);
+
+        for is_exact in [false, true] {
+            cluster.restart(0).await?;
+            cluster.unseal(0).await?;
+            let root = cluster.client()?;
+            let token = new_token(&root).await?;
+            let file = save(&root).await?;
+
+            let incoming = cluster.node(0)?.data.join("incoming");
+            let renewing = async {
+                wait_until("the state is being built", WAIT_TIMEOUT, async || {
+                    let mut entries = incoming.read_dir().map_err(|error| error.to_string())?;
+                    entries.next().map(drop).ok_or("it is empty".to_owned())
+                })
+                .await?;
+
+                let mut http = Http::connect(&cluster, 0, token.expose()).await?;
+                http.request("POST", "auth/token/renew-self", "").await?.must_be(200)?;
+                TestResult::Ok(())
+            };
+            tokio::select! {
+                renewed = renewing => renewed?,
+                ended = restore(&root, &file, false), if !is_exact => ensure!(false, "{ended:?}"),
+                ended = restore_exact(&root, &file, false), if is_exact => ensure!(false, "{ended:?}"),
             }
         }
         Ok(())
