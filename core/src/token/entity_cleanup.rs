@@ -26,7 +26,7 @@ pub struct EntityCursor {
 enum Position {
     Tokens(Option<TokenHash>),
     Leases(Option<(NameChain, NameChain)>),
-    /// Only if a later revocation needs another pass, because that could go on forever.
+    /// Runs only if another pass is queued. Continuous revocations would otherwise keep old tombstones.
     Tombstones(Option<RevokedEntity>),
 }
 

@@ -85,10 +85,12 @@ pub(super) async fn correct(
         })
         .await?;
 
+    // The gate limits the keys that it records between two calls.
+    let mut changed = restore.take_changed_keys(deadline).await?;
     restore.prepare().await?;
 
     // Catch up before the pause, so that little is left for it.
-    let changed = restore.take_changed_keys(deadline).await?;
+    changed.append(&mut restore.take_changed_keys(deadline).await?);
     steps
         .run(restore, move |states, out| {
             restore::correct_changed(states, &changed, out)

@@ -13,6 +13,7 @@ mod offline;
 mod restore;
 mod save;
 mod schedule;
+mod seal_revisions;
 mod staged;
 
 pub use tenure_backup::{BackupFrame, Decoder, FormatError, Summary, Unpacker};

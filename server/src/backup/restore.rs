@@ -23,7 +23,10 @@ use tenure_raft::{
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
 
-use super::{Unpacker, correct::correct, forward, keyring::SealRecords, staged::StagedSnapshot};
+use super::{
+    Unpacker, correct::correct, forward, keyring::SealRecords, seal_revisions::SealRevisions,
+    staged::StagedSnapshot,
+};
 use crate::{
     error::Error,
     limits::{RESTORE_IDLE_MS, RESTORE_SWAP_MS_MAX},
@@ -108,6 +111,7 @@ async fn restore_unaudited(
     let mut restore = node.begin_restore().await.map_err(Error::from)?;
     let (summary, seal_records) = stage(&mut restore, file, seal_records, context.deadline).await?;
 
+    let seal = SealRevisions::read(node)?;
     let keys = check_keys(pipeline, options, &seal_records)?;
     let sealer = &pipeline.instance.sealer;
     let wrapped_key = if options.recover {
@@ -147,7 +151,16 @@ async fn restore_unaudited(
     let (report, paused_at) = corrected.unzip();
     let paused_at = paused_at.unwrap_or_else(Instant::now);
 
-    let revision = activate(pipeline, options, context, &mut restore, &verified, txn).await?;
+    let revision = activate(
+        pipeline,
+        options,
+        context,
+        &mut restore,
+        &verified,
+        &seal,
+        txn,
+    )
+    .await?;
 
     tracing::warn!(
         revision,
@@ -313,6 +326,7 @@ async fn activate(
     context: &Context,
     restore: &mut Restore,
     verified: &VerifiedBackup,
+    seal: &SealRevisions,
     txn: Txn,
 ) -> Result<u64, Error> {
     let deadline = Instant::now() + Duration::from_millis(RESTORE_SWAP_MS_MAX);
@@ -320,10 +334,11 @@ async fn activate(
     loop {
         // The upload may have taken a long time. The caller must still be authorized at the moment
         // when the snapshot is activated.
-        let auth_reads = pipeline.check_still_allowed(&options, context).await?;
+        let mut reads = pipeline.check_still_allowed(&options, context).await?;
+        seal.require_unchanged(&pipeline.state.node, &mut reads)?;
         // The transaction emits no events, so the barrier has nothing more to encrypt.
         let keys = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
-        let extra_txn = transaction(auth_reads, txn.clone(), &keys.barrier)?;
+        let extra_txn = transaction(reads, txn.clone(), &keys.barrier)?;
         match restore.activate(verified, extra_txn, deadline).await {
             Err(RestoreError::Changed) if attempts < ACTIVATION_ATTEMPTS_MAX => attempts += 1,
             done => return done.map_err(Error::from),

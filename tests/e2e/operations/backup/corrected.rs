@@ -4,10 +4,10 @@ use std::fs;
 
 use tenure_client::proto::RestoreMode;
 use tenure_client::{Client, Code, Secret};
-use tenure_tests::server_cluster::{ServerOptions, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::ServerOptions;
 
 use super::interfaces::run_cli;
-use super::{get_cubbyhole, put_cubbyhole, restore, restore_exact, save};
+use super::{get_cubbyhole, put_cubbyhole, restore, restore_exact, save, wait_for_draft};
 use crate::http_client::Http;
 use crate::{TestResult, create_token, run, start, three_nodes, token_request};
 
@@ -83,13 +83,8 @@ fn tokens_are_renewed_while_a_restore_builds_its_state() {
             let token = new_token(&root).await?;
             let file = save(&root).await?;
 
-            let incoming = cluster.node(0)?.data.join("incoming");
             let renewing = async {
-                wait_until("the state is being built", WAIT_TIMEOUT, async || {
-                    let mut entries = incoming.read_dir().map_err(|error| error.to_string())?;
-                    entries.next().map(drop).ok_or("it is empty".to_owned())
-                })
-                .await?;
+                wait_for_draft(&cluster).await?;
 
                 let mut http = Http::connect(&cluster, 0, token.expose()).await?;
                 http.request("POST", "auth/token/renew-self", "").await?.must_be(200)?;

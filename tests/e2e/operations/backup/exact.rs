@@ -7,6 +7,7 @@ use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, w
 
 use super::{
     get_cubbyhole, put_cubbyhole, read_state, restore, restore_exact, save, snapshot_records,
+    wait_for_draft,
 };
 use crate::seal::keys;
 use crate::{TestResult, create_token, run, seconds, start, streams, three_nodes, token_request};
@@ -240,5 +241,30 @@ fn rollback_by_a_restore_is_never_silent() {
         restore(&root, &file, true).await?;
         cluster.restart(0).await?;
         Ok(cluster.unseal(0).await?)
+    });
+}
+
+#[test]
+#[ignore = "system: real time"]
+fn a_restore_does_not_undo_a_rekey_that_overtakes_it() {
+    run(async |scenario| {
+        let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
+        let variable = ("FAILPOINTS".to_owned(), "swap::tables=sleep(10000)".to_owned());
+        cluster.node_mut(0)?.environment.push(variable);
+        cluster.restart(0).await?;
+        cluster.unseal(0).await?;
+        let root = cluster.client()?;
+        let file = save(&root).await?;
+
+        let rekey = async {
+            wait_for_draft(&cluster).await?;
+            keys::rekey(&root, cluster.keys()?, 4, 2).await
+        };
+        let (restored, rekeyed) = tokio::join!(restore_exact(&root, &file, false), rekey);
+        rekeyed?;
+
+        let rejection = restored.err().ok_or("the old shares were restored without force")?;
+        ensure!(rejection.reason() == Some("KEYRING_MISMATCH"), "{rejection}");
+        Ok(())
     });
 }

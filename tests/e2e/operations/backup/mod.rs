@@ -18,6 +18,7 @@ use std::io::Cursor;
 use tenure_client::proto::{MountRequest, RestoreOptions, RestoreSnapshotResponse, WriteRequest};
 use tenure_client::{Client, Error};
 use tenure_server::backup::{BackupFrame, Decoder, Unpacker};
+use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use crate::TestResult;
 
@@ -63,6 +64,16 @@ pub async fn restore_exact(
     let file = file.to_vec();
     let options = RestoreOptions { force, exact: true, ..RestoreOptions::default() };
     client.restore_snapshot_with(options, move || Ok(Cursor::new(file.clone()))).await
+}
+
+/// Waits until the first node builds the new state of a restore.
+async fn wait_for_draft(cluster: &ServerCluster) -> TestResult {
+    let incoming = cluster.node(0)?.data.join("incoming");
+    let has_draft = async || {
+        let mut entries = incoming.read_dir().map_err(|error| error.to_string())?;
+        entries.next().map(drop).ok_or("it is empty".to_owned())
+    };
+    Ok(wait_until("the new state is being built", WAIT_TIMEOUT, has_draft).await?)
 }
 
 /// Decodes a raw or archived snapshot, omitting the records that a restore or an activation writes.
