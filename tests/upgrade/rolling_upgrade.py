@@ -86,6 +86,7 @@ class RollingUpgrade:
             # This read makes the new node catch up with the write.
             node.call("GET", self.release.gated_setup[1])
         self.check_gate(node)
+        self.check_no_false_success(node)
         self.check_raise_fails(node, "older release")
         self.make_active(node)
         self.verify("a new leader with old standbys")
@@ -99,6 +100,17 @@ class RollingUpgrade:
         node.call("POST", "sys/mounts/kv1/tune", {"description": "tuned by the new binary"})
         self.join(self.old)
         self.verify("an old node joined under the new leader")
+
+    def check_no_false_success(self, standby: Node) -> None:
+        """A new standby rejects the requests that an old leader would wrongly accept."""
+        standby.call("POST", "kv2/data/replaced", {"data": {}})
+        options = {"cas": 1, "cas_created_time": "2020-01-01T00:00:00Z"}
+        for path, body in [
+            ("kv2/data/replaced", {"data": {}, "options": options}),
+            ("sys/locked-users/none/unlock/ann", {}),
+        ]:
+            response = standby.request("POST", path, body)
+            check(response.status == 400, f"{path}: {response}")
 
     def check_unmatched_revocations(self) -> None:
         """A new leader's warnings must not change the status that an old standby returns."""

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use prost::Message;
+use tenure_backends::secrets::kv;
 use tenure_core::{
     cluster_version::{ClusterVersion, RAISE_COMMAND, VersionTooLow},
     state::View,
@@ -34,7 +35,7 @@ impl Pipeline {
     /// # Errors
     /// The call needs a higher cluster version, or is an engine-specific gRPC call on the wrong
     /// type of mount, which an older release does not check, or is denied in a namespace, or is a
-    /// revocation that must fail. Every other outcome is left to the active node.
+    /// revocation, an unlock or a check-and-set that only this release rejects. Every other outcome is left to the active node.
     pub(super) async fn check_for_older_leader(
         &self,
         call: &dyn AnyCall,
@@ -53,6 +54,8 @@ impl Pipeline {
             // The leader may be too old for namespaces, and would then reject the message's format.
             Err(error) if !context.requested_namespace.is_root() && is_denial(&error) => Err(error),
             Err(error) if is_false_revocation(call, &error) => Err(error),
+            Err(error) if is_false_unlock(call, &error) => Err(error),
+            Err(error) if error.message == kv::REPLACED_ERROR.message => Err(error),
             _ => Ok(()),
         }
     }
@@ -160,6 +163,11 @@ fn is_false_revocation(call: &dyn AnyCall, error: &Error) -> bool {
     may_be_valid
         || revocations.contains(&call.kind().method)
             && matches!(error.code, Code::InvalidArgument | Code::PermissionDenied)
+}
+
+/// Returns whether an older release would report this unlock for an unknown mount as done.
+fn is_false_unlock(call: &dyn AnyCall, error: &Error) -> bool {
+    call.kind().method == v1::UnlockUserRequest::METHOD && error.code == Code::InvalidArgument
 }
 
 fn check_method_is_known(status: &Status) -> Result<(), Error> {

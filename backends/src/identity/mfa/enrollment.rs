@@ -249,9 +249,12 @@ fn account_label(request: &Request<'_>, id: EntityId) -> Result<String, RequestE
     let digits = suffix.and_then(|suffix| suffix.get(..8));
     if digits.is_some_and(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit())) {
         for one in &entity.aliases {
-            // An AppRole alias is a role ID, which is part of a credential.
+            // An AppRole alias is a role ID, which is part of a credential. A disabled method has no type.
             let details = alias::summary(request, one)?;
-            if !matches!(details["mount_type"].as_str(), Some("approle" | "token")) {
+            if !matches!(
+                details["mount_type"].as_str(),
+                Some("approle" | "token" | "")
+            ) {
                 return Ok(one.name.clone());
             }
         }

@@ -18,6 +18,7 @@ use tenure_core::{
 pub use v1::V1;
 pub use v2::{
     V2,
+    data::REPLACED_ERROR,
     move_access::{MOVE_REQUIREMENTS, MoveRequirement, MoveSubject},
 };
 

@@ -40,6 +40,13 @@ const CAS_MISMATCH_ERROR: RequestError = RequestError::new(
     "check-and-set parameter did not match the current version",
 );
 
+/// The `cas_created_time` option does not match the current version.
+pub const REPLACED_ERROR: RequestError = RequestError::new(
+    ErrorKind::FailedPrecondition,
+    "CAS_MISMATCH",
+    "check-and-set parameter did not match the current version's creation time",
+);
+
 /// The `cas` option is required but missing.
 const CAS_REQUIRED_ERROR: RequestError = RequestError::new(
     ErrorKind::FailedPrecondition,
@@ -225,7 +232,7 @@ fn check_created_time(request: &Request<'_>, secret: &VersionedSecret) -> Result
     let expected = CAS_CREATED_TIME.text(given)?;
     match secret.version(0) {
         Some(current) if json::time(current.created) == expected => Ok(()),
-        _ => Err(CAS_MISMATCH_ERROR),
+        _ => Err(REPLACED_ERROR),
     }
 }
 

@@ -5,7 +5,7 @@
 //! its original row until the secret is modified.
 
 mod config;
-mod data;
+pub(super) mod data;
 mod detailed;
 mod metadata;
 pub(super) mod move_access;
