@@ -2,7 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { formatDuration } from "../lib/format";
-import { noteTaken } from "../lib/guard";
+import { noteCopied } from "../lib/guard";
 import { useNow } from "../lib/hooks";
 import { Button, SpaceWarning } from "./controls";
 import { toast } from "./toast";
@@ -24,7 +24,7 @@ export function CopyButton({ text, label, onCopied }: { text: string; label: str
   const [copied, setCopied] = useState(false);
   const confirmCopy = () => {
     setCopied(true);
-    noteTaken(text);
+    noteCopied(text);
     onCopied?.();
     setTimeout(() => setCopied(false), 1500);
   };
@@ -39,7 +39,7 @@ export function download(name: string, content: BlobPart): void {
   link.href = URL.createObjectURL(new Blob([content], { type: "application/octet-stream" }));
   link.download = name;
   link.click();
-  if (typeof content === "string") noteTaken(content);
+  if (typeof content === "string") noteCopied(content);
   setTimeout(() => URL.revokeObjectURL(link.href), 10_000);
 }
 

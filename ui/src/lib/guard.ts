@@ -46,20 +46,20 @@ export function releaseGuard(): void {
 
 addEventListener("beforeunload", (event) => entries.size > 0 && event.preventDefault());
 
-const takers = new Set<(text: string) => void>();
+const copyListeners = new Set<(text: string) => void>();
 
 /** Records that the user has copied or downloaded a text. */
-export function noteTaken(text: string): void {
-  for (const take of takers) take(text);
+export function noteCopied(text: string): void {
+  for (const listener of copyListeners) listener(text);
 }
 
-addEventListener("copy", () => noteTaken(String(getSelection())));
+addEventListener("copy", () => noteCopied(String(getSelection())));
 
 /**
  * Returns whether any of the secrets has not been copied or downloaded yet. An inner list has the encodings of one
  * secret, of which one is enough.
  */
-export function useUntaken(secrets: readonly (string | readonly string[])[]): boolean {
+export function useUncopied(secrets: readonly (string | readonly string[])[]): boolean {
   const [taken, setTaken] = useState<string[]>([]);
 
   useLayoutEffect(() => {
@@ -67,9 +67,9 @@ export function useUntaken(secrets: readonly (string | readonly string[])[]): bo
       const found = secrets.flat().filter((secret) => text.includes(secret.trim()));
       if (found.length > 0) setTaken((earlier) => [...earlier, ...found]);
     };
-    takers.add(take);
+    copyListeners.add(take);
 
-    return () => void takers.delete(take);
+    return () => void copyListeners.delete(take);
   });
 
   return secrets.some((encodings) => ![encodings].flat().some((secret) => taken.includes(secret)));

@@ -82,7 +82,7 @@ export interface Action {
 
 /**
  * Holds a result until `inputs` change. The setter belongs to the inputs of its render, so a response that arrives
- * after a change is dropped too. A result that is shown only once needs `useUntaken` instead.
+ * after a change is dropped too. A result that is shown only once needs `useUncopied` instead.
  */
 export function useResult<T>(inputs: unknown[]): [T | undefined, (result: T | undefined) => void] {
   const store = useMemo(() => new Store<T | undefined>(undefined), inputs);

@@ -15,7 +15,7 @@ import { BackupService } from "../../gen/tenure/v1/backup_pb";
 import type { CreateJoinTokenResponse, Member } from "../../gen/tenure/v1/cluster_pb";
 import { cli } from "../../lib/command";
 import { useDraft } from "../../lib/drafts";
-import { useUntaken } from "../../lib/guard";
+import { useUncopied } from "../../lib/guard";
 import { cluster, seals } from "./model";
 
 interface OperationProps {
@@ -88,11 +88,11 @@ export function RemoveMember({ member, onDone }: { member: Member; onDone: () =>
 }
 
 function JoinToken({ created, onClose }: { created: CreateJoinTokenResponse; onClose: () => void }) {
-  const untaken = useUntaken([created.joinToken]);
+  const uncopied = useUncopied([created.joinToken]);
   return (
     <Dialog
       title="Join token"
-      unsaved={untaken && "The join token cannot be shown again. Discard it?"}
+      unsaved={uncopied && "The join token cannot be shown again. Discard it?"}
       onClose={onClose}
     >
       <p>

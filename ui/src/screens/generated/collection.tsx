@@ -49,7 +49,7 @@ export function createCall({ tab, collection }: Props): Call {
 
 export function NewItem({ tab, collection, operation }: Props & { operation: Operation }) {
   const { backend, link } = tab;
-  const { outcome: created, untaken, keep } = useShownOnce(operation, backend.path(operation));
+  const { outcome: created, uncopied, keep } = useShownOnce(operation, backend.path(operation));
   // Most endpoints create or update, and this form must not overwrite.
   const check = async ([name]: string[], changes: Change[]) => {
     if (collection.mfa === "methods")
@@ -71,7 +71,7 @@ export function NewItem({ tab, collection, operation }: Props & { operation: Ope
       <div class="narrow stack">
         {created ? (
           <>
-            <Result backend={backend} operation={operation} outcome={created} untaken={untaken} />
+            <Result backend={backend} operation={operation} outcome={created} uncopied={uncopied} />
             <div class="row">
               <Button variant="primary" href={linkTo(created)}>
                 Done

@@ -70,7 +70,7 @@ export function RekeyForm({
   const activation = useAction();
 
   const outcome = shown && { response: { data: toFields(shown) }, parameters: [], text: "" };
-  const untaken = useSecretsGuard(outcome ? secretsOf(operation, outcome) : []);
+  const uncopied = useSecretsGuard(outcome ? secretsOf(operation, outcome) : []);
 
   // An effect runs after the browser has painted the shares.
   useEffect(() => {
@@ -121,7 +121,7 @@ export function RekeyForm({
             hasShares &&
             !shown.status?.verificationRequired && <Notice tone="success">The new shares are in effect.</Notice>
           )}
-          <Result backend={backend} operation={operation} outcome={outcome} untaken={untaken} />
+          <Result backend={backend} operation={operation} outcome={outcome} uncopied={uncopied} />
         </div>
       )}
     </div>

@@ -40,10 +40,10 @@ interface Props {
   operation: Operation;
   outcome: Outcome;
   /** The result has secrets that are shown only once, and that the user has not copied. */
-  untaken?: boolean;
+  uncopied?: boolean;
 }
 
-export function Result({ backend, operation, outcome: { response, text }, untaken }: Props) {
+export function Result({ backend, operation, outcome: { response, text }, uncopied }: Props) {
   const lease = response.lease_id ? { lease_id: response.lease_id, lease_duration: response.lease_duration } : {};
   const leading = Object.fromEntries(LEADING_FIELDS.map((name) => [name, undefined]));
   const data = Object.fromEntries(
@@ -60,7 +60,7 @@ export function Result({ backend, operation, outcome: { response, text }, untake
   return (
     <InView subject={text}>
       <div class="stack" role="region" aria-label="Result">
-        {untaken && <Notice tone="warning">This result is shown only once. Copy or download its secrets.</Notice>}
+        {uncopied && <Notice tone="warning">This result is shown only once. Copy or download its secrets.</Notice>}
         {warnings.map((warning) => (
           <Notice key={warning} tone="warning">
             {warning}

@@ -1,7 +1,7 @@
 // Keeps a result that no later request returns, until the user has taken it or chosen to discard it.
 import { useEffect, useState } from "preact/hooks";
 import { useDraft } from "../../lib/drafts";
-import { useUnsavedWarning, useUntaken } from "../../lib/guard";
+import { useUnsavedWarning, useUncopied } from "../../lib/guard";
 import { indentJson, splitObject } from "../../lib/json";
 import type { Outcome } from "./execute";
 import { isEmpty, plainText } from "./field-values";
@@ -45,18 +45,18 @@ export function secretsOf({ shownOnce }: Operation, { response, text }: Outcome)
 
 /** Asks before the view is left or its form is submitted again. Returns whether a secret has not been taken yet. */
 export function useSecretsGuard(secrets: string[][]): boolean {
-  const untaken = useUntaken(secrets);
+  const uncopied = useUncopied(secrets);
   useUnsavedWarning(
-    untaken,
+    uncopied,
     "You have not copied or downloaded every secret of this result, and it cannot be shown again. Discard it?",
   );
 
-  return untaken;
+  return uncopied;
 }
 
 interface ShownOnce {
   outcome?: Outcome;
-  untaken: boolean;
+  uncopied: boolean;
   /** Replaces the result. Returns whether the new one is shown only once, and is therefore kept. */
   keep: (outcome: Outcome) => boolean;
 }
@@ -66,8 +66,8 @@ export function useShownOnce(operation: Operation, key: string): ShownOnce {
   // Only secrets that the user has not taken are worth keeping through a seal.
   const [draft, setDraft] = useDraft<Outcome | undefined>(`result ${key}`, () => undefined);
   const [outcome, setOutcome] = useState(draft);
-  const untaken = useSecretsGuard(outcome ? secretsOf(operation, outcome) : []);
-  useEffect(() => void (untaken || setDraft(undefined)), [untaken]);
+  const uncopied = useSecretsGuard(outcome ? secretsOf(operation, outcome) : []);
+  useEffect(() => void (uncopied || setDraft(undefined)), [uncopied]);
 
   function keep(latest: Outcome): boolean {
     const kept = secretsOf(operation, latest).length > 0 ? latest : undefined;
@@ -77,5 +77,5 @@ export function useShownOnce(operation: Operation, key: string): ShownOnce {
     return kept !== undefined;
   }
 
-  return { outcome, untaken, keep };
+  return { outcome, uncopied, keep };
 }

@@ -84,7 +84,7 @@ export function TaskView({ backend, operation, task, item, subject, check, onDon
           <Help text={operation.summary} />
         </p>
       </OperationForm>
-      {outcome && <Result backend={backend} operation={operation} outcome={outcome} untaken={once.untaken} />}
+      {outcome && <Result backend={backend} operation={operation} outcome={outcome} uncopied={once.uncopied} />}
     </div>
   );
 }

@@ -5,7 +5,7 @@ import { QrCode } from "../../components/qr-code";
 import { Notice } from "../../components/states";
 import { Facts, SecretValue } from "../../components/values";
 import { useDraft } from "../../lib/drafts";
-import { useUntaken } from "../../lib/guard";
+import { useUncopied } from "../../lib/guard";
 
 const DISCARD_QUESTION = "The MFA secret cannot be shown again. Close it?";
 
@@ -37,13 +37,13 @@ export function HeldTotpSecret(): ComponentChildren {
 export function TotpSecretDialog({ secret: { url, barcode }, owner, onClose }: Props): ComponentChildren {
   const query = new URL(url).searchParams;
   const key = query.get("secret") ?? "";
-  const untaken = useUntaken([key]);
+  const uncopied = useUncopied([key]);
   const settings = `${query.get("algorithm") ?? "SHA1"}, ${query.get("digits") ?? 6} digits, every ${query.get("period") ?? 30} seconds`;
 
   return (
     <Dialog
       title={owner ? `MFA secret of ${owner}` : "Your MFA secret"}
-      unsaved={untaken && DISCARD_QUESTION}
+      unsaved={uncopied && DISCARD_QUESTION}
       onClose={onClose}
     >
       <Notice tone="warning">

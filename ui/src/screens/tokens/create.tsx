@@ -7,7 +7,7 @@ import { CliCommand, Countdown, Facts, SecretValue } from "../../components/valu
 import { cli } from "../../lib/command";
 import { useDraft } from "../../lib/drafts";
 import { formatDuration } from "../../lib/format";
-import { useUnsavedWarning, useUntaken } from "../../lib/guard";
+import { useUnsavedWarning, useUncopied } from "../../lib/guard";
 import { useAction, useLoad, useNow, useResult } from "../../lib/hooks";
 import { sameJson } from "../../lib/merge";
 import { splitNames } from "../policies/model";
@@ -90,7 +90,7 @@ function Preview(props: PreviewProps) {
 }
 
 function Result({ created, creator, onClose }: { created: CreatedToken; creator: Creator; onClose: () => void }) {
-  const untaken = useUntaken([created.token]);
+  const uncopied = useUncopied([created.token]);
   const limit = parentExpiry(creator, created.orphan);
   const expiry =
     limit !== undefined && limit < (created.expiresAt ?? Infinity) ? (
@@ -103,7 +103,7 @@ function Result({ created, creator, onClose }: { created: CreatedToken; creator:
     );
 
   return (
-    <Dialog title="Token created" unsaved={untaken && DISCARD_QUESTION} onClose={onClose}>
+    <Dialog title="Token created" unsaved={uncopied && DISCARD_QUESTION} onClose={onClose}>
       <p>Copy the token now. It cannot be shown again.</p>
       <Facts
         facts={[
