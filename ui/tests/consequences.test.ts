@@ -129,3 +129,33 @@ test("consequences: a token that can only delete a user is offered that", {}, as
   await see(page, "Deleted the user");
   await assert.rejects(t.cluster.read("auth/userpass/users/unread"));
 });
+
+test("consequences: a dialog claims nothing about an unreadable entity, or about an earlier input", {}, async (t) => {
+  await t.cluster.write("identity/entity", { name: "unreadable", disabled: true });
+  await createCa(t, "raced");
+  const token = await t.cluster.tokenWith(
+    "blind",
+    `path "identity/entity/name/*" { capabilities = ["delete"] }
+     path "raced/issuer/*" { capabilities = ["update"] }`,
+  );
+
+  const page = await t.signIn(token, "engines/raced/?tab=all-operations&operation=POST+issuer/{issuer_ref}/revoke");
+  const edited = Promise.withResolvers<undefined>();
+  await page.route("**/v1/raced/issuer/other/json", (route) => edited.promise.then(() => route.continue()));
+  await fill(page, { "Issuer ref": "other" });
+  await submit(page, "Write");
+  await page.locator("[aria-busy=true]").waitFor();
+  await fill(page, { "Issuer ref": "default" });
+  edited.resolve(undefined);
+  await gone(page.locator("[aria-busy=true]"));
+  assert.equal(await dialog(page).count(), 0);
+
+  await submit(page, "Write");
+  await see(dialog(page), "This is the default issuer");
+  await see(dialog(page), "cannot be undone");
+
+  await page.goto(`${t.cluster.nodes[0].url}/ui/identity?item=unreadable`);
+  await control(page, "Delete").click();
+  await see(dialog(page), "could not be read");
+  await gone(dialog(page).getByText("does not keep the person out"));
+});

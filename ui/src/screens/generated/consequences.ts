@@ -32,6 +32,8 @@ interface Rule {
   notes: (request: Request) => Note[] | Promise<Note[]>;
 }
 
+const FINAL_REVOCATION = "A revocation cannot be undone.";
+
 const readIfAllowed = (path: string): Promise<Data | undefined> =>
   orElse(read(path), undefined, "denied", "not-found", "invalid");
 
@@ -86,7 +88,13 @@ async function removedIssuer({ prefix, name }: Request): Promise<Note[]> {
 
 /** Says what happens to a login that loses its alias. `entity` is undefined if it cannot be read. */
 function nextLogin(entity: Data | undefined): string {
-  if (entity?.disabled === true)
+  if (!entity)
+    return (
+      "The entity could not be read. If it is disabled, or an MFA enforcement covers it or its groups, a login that " +
+      "loses its alias is barred. Otherwise, the next login creates a new entity, without the old one's policies."
+    );
+
+  if (entity.disabled === true)
     return (
       "The entity is disabled, so a login that loses its alias stays barred. To admit it again, create an alias " +
       "with its name, or delete its bar under All operations."
@@ -94,8 +102,8 @@ function nextLogin(entity: Data | undefined): string {
 
   return (
     "This does not keep the person out: their next login creates a new entity, without the old one's policies. " +
-    `The login is barred only if ${entity ? "" : "the entity is disabled, or if "}an MFA enforcement covers the ` +
-    "entity or its groups. To block the person, disable the entity."
+    "The login is barred only if an MFA enforcement covers the entity or its groups. To block the person, disable " +
+    "the entity."
   );
 }
 
@@ -109,12 +117,16 @@ async function removedAlias({ path }: Request): Promise<Note[]> {
 const RULES: Rule[] = [
   { operations: /^pki POST (root\/(generate|rotate)|issuers\/generate\/root)\//, notes: newRoot },
   { operations: /^pki POST .*\/sign-intermediate$/, notes: async (request) => [await reducedTtl(request)] },
-  { operations: /^pki (DELETE issuer\/\{\}|POST issuer\/\{\}\/revoke)$/, notes: removedIssuer },
+  { operations: /^pki DELETE issuer\/\{\}$/, notes: removedIssuer },
+  {
+    operations: /^pki POST issuer\/\{\}\/revoke$/,
+    notes: async (request) => [...(await removedIssuer(request)), FINAL_REVOCATION],
+  },
   {
     operations: /^pki POST revoke(-with-key)?$/,
     notes: async ({ prefix, body: { serial_number: serial } }) => [
       Boolean(serial) && (await describeCertificate(`${prefix}cert/${plainText(serial)}`, "certificate")),
-      "A revocation cannot be undone.",
+      FINAL_REVOCATION,
     ],
   },
   {

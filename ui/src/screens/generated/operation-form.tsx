@@ -10,7 +10,7 @@ import { ErrorNotice } from "../../components/states";
 import { CliCommand } from "../../components/values";
 import { useDraft } from "../../lib/drafts";
 import { mayLose, useUnsavedWarning } from "../../lib/guard";
-import { useAction } from "../../lib/hooks";
+import { useAction, useResult } from "../../lib/hooks";
 import { jsonProblem } from "../../lib/json";
 import { sameJson } from "../../lib/merge";
 import { type Enforcement, TARGET_FIELDS, toEnforcement } from "../mfa/coverage";
@@ -245,7 +245,7 @@ export function OperationForm(props: Props) {
 
   const [sent, setSent] = useState<Input>();
   const [awaitsSecret, setAwaitsSecret] = useState(false);
-  const [consequences, setConsequences] = useState<Consequences>();
+  const [consequences, setConsequences] = useResult<Consequences>([input]);
   const [namespaceToDelete, setNamespaceToDelete] = useState<string>();
   const [losses, setLosses] = useState<Losses>();
   const action = useAction([input]);
