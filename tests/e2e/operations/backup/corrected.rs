@@ -73,12 +73,9 @@ fn revocations_before_and_during_a_restore_hold_on_every_node() {
 fn tokens_are_renewed_while_a_restore_builds_its_state() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
-        let variable = ("FAILPOINTS".to_owned(), "swap::tables=pause".to_owned());
-        cluster.node_mut(0)?.environment.push(variable);
 
         for is_exact in [false, true] {
-            cluster.restart(0).await?;
-            cluster.unseal(0).await?;
+            super::restart_with_failpoint(&mut cluster, "swap::tables=pause").await?;
             let root = cluster.client()?;
             let token = new_token(&root).await?;
             let file = save(&root).await?;

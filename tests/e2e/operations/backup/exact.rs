@@ -249,10 +249,7 @@ fn rollback_by_a_restore_is_never_silent() {
 fn a_restore_does_not_undo_a_rekey_that_overtakes_it() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
-        let variable = ("FAILPOINTS".to_owned(), "swap::tables=sleep(10000)".to_owned());
-        cluster.node_mut(0)?.environment.push(variable);
-        cluster.restart(0).await?;
-        cluster.unseal(0).await?;
+        super::restart_with_failpoint(&mut cluster, "swap::tables=sleep(10000)").await?;
         let root = cluster.client()?;
         let file = save(&root).await?;
 

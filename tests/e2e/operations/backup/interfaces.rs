@@ -3,15 +3,15 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Output;
+use std::process::{Output, Stdio};
 
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{Client, Code, Error};
-use tenure_tests::server_cluster::{ServerCluster, tenure_binary};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, tenure_binary};
 
 use super::{get_cubbyhole, put_cubbyhole, read_state, restore, save, snapshot_records};
 use crate::http_client::Http;
-use crate::{TestResult, create_token, run, stable_cluster, three_nodes, token_request};
+use crate::{TestResult, create_token, run, stable_cluster, start, three_nodes, token_request};
 
 pub(super) fn run_cli(
     cluster: &ServerCluster,
@@ -148,6 +148,36 @@ async fn check_interrupted_save(cluster: &ServerCluster, dir: &Path) -> TestResu
     ensure!(exit.code() == Some(130), "{exit:?}");
     ensure!(file_names(dir)? == ["a.snap"], "{:?}", file_names(dir));
     Ok(())
+}
+
+#[test]
+fn an_interrupted_restore_says_that_its_outcome_is_unknown() {
+    run(async |scenario| {
+        let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
+        super::restart_with_failpoint(&mut cluster, "swap::tables=pause").await?;
+        let (file, ca) = (scenario.dir().join("a.snap"), scenario.dir().join("ca.pem"));
+        fs::write(&file, save(&cluster.client()?).await?)?;
+        fs::write(&ca, cluster.ca.pem())?;
+
+        let child = tenure_tests::command(tenure_binary()?)
+            .args(["operator", "raft", "snapshot", "restore"])
+            .arg(&file)
+            .env("HOME", scenario.dir())
+            .env("TENURE_ADDR", cluster.node(0)?.url())
+            .env("TENURE_CACERT", ca)
+            .env("TENURE_TOKEN", cluster.root().expose())
+            .stderr(Stdio::piped())
+            .spawn()?;
+        super::wait_for_draft(&cluster).await?;
+        let pid = rustix::process::Pid::from_child(&child);
+        rustix::process::kill_process(pid, rustix::process::Signal::INT)?;
+
+        let output = child.wait_with_output()?;
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.code() == Some(130), "{output:?}");
+        ensure!(stderr.contains("The outcome is unknown"), "{stderr}");
+        Ok(())
+    });
 }
 
 /// Saves and restores over HTTP through the active node and a standby.

@@ -66,6 +66,14 @@ pub async fn restore_exact(
     client.restore_snapshot_with(options, move || Ok(Cursor::new(file.clone()))).await
 }
 
+/// Restarts and unseals the first node, with a failpoint.
+async fn restart_with_failpoint(cluster: &mut ServerCluster, failpoint: &str) -> TestResult {
+    let variable = ("FAILPOINTS".to_owned(), failpoint.to_owned());
+    cluster.node_mut(0)?.environment.push(variable);
+    cluster.restart(0).await?;
+    Ok(cluster.unseal(0).await?)
+}
+
 /// Waits until the first node builds the new state of a restore.
 async fn wait_for_draft(cluster: &ServerCluster) -> TestResult {
     let incoming = cluster.node(0)?.data.join("incoming");

@@ -9,6 +9,7 @@ use tenure_client::proto::{RestoreMode, RestoreOptions, RestoreReport, RestoreSn
 use super::{format_time_ms, input};
 use crate::{
     commands::common::{CommonArgs, Context},
+    console::Console,
     failure::Failure,
     output::{Report, key_values, time},
     progress::{Progress, Unit},
@@ -104,6 +105,20 @@ impl From<&RestoreReport> for ReportBody {
     }
 }
 
+/// Warns if Ctrl-C drops the command during the request, which the server may still complete.
+struct InterruptionNotice<'a>(Option<&'a mut Console>);
+
+impl Drop for InterruptionNotice<'_> {
+    fn drop(&mut self) {
+        if let Some(console) = &mut self.0 {
+            console.error(
+                "Interrupted. The outcome is unknown: the snapshot may have been restored. Check \
+                 the data before you retry.",
+            );
+        }
+    }
+}
+
 pub(super) async fn run(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let client = context.client(&args.common)?;
     // Reject an invalid output format and a damaged snapshot before anything is uploaded.
@@ -116,6 +131,7 @@ pub(super) async fn run(args: RestoreArgs, context: &mut Context<'_>) -> Result<
         "The snapshot was saved by cluster {cluster_id} at {saved_at}."
     ));
 
+    let mut notice = InterruptionNotice(Some(context.console));
     let unit = snapshot
         .remaining()
         .map_or(Unit::Bytes, Unit::BytesWithTotal);
@@ -128,9 +144,10 @@ pub(super) async fn run(args: RestoreArgs, context: &mut Context<'_>) -> Result<
     };
     let restored = client
         .restore_snapshot_with(options, move || Ok(counter.track(snapshot.clone())))
-        .await
-        .map_err(|error| Failure::call("restoring the snapshot", &error))?;
-    drop(progress);
+        .await;
+    notice.0 = None;
+    drop((progress, notice));
+    let restored = restored.map_err(|error| Failure::call("restoring the snapshot", &error))?;
 
     let output = &args.common.output;
     let shown = to_report(&restored, cluster_id)
@@ -242,8 +259,7 @@ fn describe_corrections(report: &RestoreReport) -> Vec<String> {
         ("disabled entities", report.disabled_entities),
         ("revoked certificates", report.certificates),
     ];
-    let mut lines =
-        vec!["\nThese stay invalid, although the snapshot had them as valid:".to_owned()];
+    let mut lines = vec!["\nThese were ended after the snapshot, and stay invalid:".to_owned()];
     lines.extend(counts.map(|(name, count)| format!("  {name}: {count}")));
 
     if report.returned_count > 0 {
@@ -269,7 +285,8 @@ fn describe_corrections(report: &RestoreReport) -> Vec<String> {
 
     lines.push(
         "\nPolicies, group memberships, roles and other settings are as in the snapshot. Repeat any \
-         later change that withdrew access through them."
+         later change that withdrew access through them. Later tokens and renewals are lost, so \
+         clients may have to log in again."
             .to_owned(),
     );
     lines.push(describe_access(report));
