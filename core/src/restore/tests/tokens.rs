@@ -182,6 +182,24 @@ fn only_the_changed_keys_are_compared_again() {
     assert_eq!(report.tokens, 1);
 }
 
+#[test]
+fn an_orphan_outlives_its_former_parent_as_in_the_live_state() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    let parent = cluster.create(&root, request()).unwrap().id;
+    let child = cluster.create(&parent, request()).unwrap().id;
+    cluster
+        .renew(&root, target(&parent), ttl_request("90s"))
+        .unwrap();
+    let saved = cluster.store.clone();
+
+    cluster.revoke_orphan(&root, target(&parent)).unwrap();
+    cluster.wait("2m");
+    cluster.restore(&saved, &root);
+
+    assert!(!cluster.is_valid(&parent));
+    assert!(cluster.is_valid(&child));
+}
+
 /// Performs the operation that `choice` selects, on one of `tokens`. Many fail, which is fine.
 fn operate(cluster: &mut TestCluster, tokens: &mut Vec<TokenId>, (choice, index): (u8, usize)) {
     let root = tokens[0].clone();
@@ -208,7 +226,8 @@ proptest! {
     #![proptest_config(cases(64))]
 
     /// A token of the snapshot is valid after the restore, and after the cleanup that follows, exactly
-    /// if it is valid both in the snapshot and in the live state.
+    /// if it is valid both in the snapshot and in the live state. A token that has become an orphan
+    /// stays one, so its former parent's expiry does not apply.
     #[test]
     fn a_token_survives_exactly_if_both_states_accept_it(
         before in prop::collection::vec((0..15_u8, 0..64_usize), 0..30),
@@ -219,11 +238,22 @@ proptest! {
         before.into_iter().for_each(|step| operate(&mut cluster, &mut tokens, step));
         let snapshot = cluster.store.clone();
         let saved = tokens.clone();
-        after.into_iter().for_each(|step| operate(&mut cluster, &mut tokens, step));
 
         let (mut exact, _) = TestCluster::with_root(1);
         exact.revocations = crate::token::Revocations::load(&snapshot).unwrap();
         exact.store = snapshot.clone();
+        exact.now = cluster.now;
+
+        for step @ (choice, index) in after {
+            let token = tokens[index % tokens.len()].clone();
+            let was_valid = cluster.is_valid(&token);
+            operate(&mut cluster, &mut tokens, step);
+
+            if matches!(choice, 9 | 10) && was_valid && !cluster.is_valid(&token) {
+                drop(exact.revoke_orphan(&root, target(&token)));
+            }
+        }
+
         exact.now = cluster.now;
         let validity = |cluster: &TestCluster| Vec::from_iter(saved.iter().map(|id| cluster.is_valid(id)));
         let expected: Vec<_> = saved.iter().map(|id| cluster.is_valid(id) && exact.is_valid(id)).collect();
