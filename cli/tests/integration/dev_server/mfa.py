@@ -6,6 +6,7 @@ import subprocess
 import unittest
 import uuid
 from pathlib import Path
+from urllib.parse import unquote
 
 from second_factor import code, on_terminal
 
@@ -208,7 +209,10 @@ class MfaTest(unittest.TestCase):
     def test_a_login_can_look_like_an_id_or_a_path(self) -> None:
         for index, name in enumerate([str(uuid.uuid4()), "spiffe://example.com/../ann", "auth0|Ann Lee"]):
             entity = add_login(f"sso-{index}", name)
-            self.assertIn(entity, admin(f"tenure mfa enroll -entity='{name}' -field=url phone"))
+            url = admin(f"tenure mfa enroll -entity='{name}' -field=url phone")
+
+            self.assertIn(f"Example:{name}?", unquote(url))
+            self.assertIn(METHOD_IDS["phone"], admin(f"tenure read -format=json identity/entity/id/{entity}"))
 
     def test_a_role_id_is_not_printed(self) -> None:
         entity = add_login("machines", "the-role-id", "approle")
