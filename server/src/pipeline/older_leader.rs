@@ -35,7 +35,8 @@ impl Pipeline {
     /// # Errors
     /// The call needs a higher cluster version, or is an engine-specific gRPC call on the wrong
     /// type of mount, which an older release does not check, or is denied in a namespace, or is a
-    /// revocation, an unlock or a check-and-set that only this release rejects. Every other outcome is left to the active node.
+    /// revocation, an unlock or a check-and-set that only this release rejects. Every other outcome
+    /// is left to the active node.
     pub(super) async fn check_for_older_leader(
         &self,
         call: &dyn AnyCall,
