@@ -27,6 +27,8 @@ impl ClusterVersion {
     pub const V9: Self = Self(9);
     /// Adds the records and values that release 0.9.0 introduces.
     pub const V10: Self = Self(10);
+    /// The lowest version at which this build serves requests. Older data is raised to it at its first unseal.
+    pub const MINIMUM: Self = Self::V9;
     /// The highest version that this build supports. New clusters start at it.
     pub const CURRENT: Self = Self::V10;
 
