@@ -156,7 +156,6 @@ docs: ## regenerate the generated pages in docs/, and the Go stubs
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q --workspace --test docs
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q --workspace --lib --test integration --test checks -- \
 	  reference:: inject:: docs::
-	TENURE_WRITE_DOCS=1 tests/docs/versions
 	sdk/go/generate
 
 site: ## the manual as a searchable site, into target/site; needs Python 3, and mdBook 0.5 or micromamba

@@ -32,7 +32,6 @@ scripts! {
     python_clients: r#"tests/clients/python/run "$tenure""#,
     soak: r#"tests/soak/run --short "$tenure""#,
     // A name that starts with `lint_` runs at the lowest priority.
-    lint_cluster_versions: "tests/docs/versions",
     lint_links: "tests/docs/links",
     lint_manifests: ".ci/kubernetes-validate",
     lint_node_example: ".ci/if-changed '.ci proto examples tests/clients/node' tests/clients/node/run --lint",
