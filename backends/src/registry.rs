@@ -152,7 +152,9 @@ pub fn check_cluster_version(
     name: &str,
 ) -> Result<(), RequestError> {
     for backend in backends_named(kind, name) {
-        cluster_version::require(view, backend.min_cluster_version, backend.name)?;
+        if let Some(version) = backend.min_cluster_version.above_minimum() {
+            cluster_version::require(view, version, backend.name)?;
+        }
     }
     Ok(())
 }

@@ -9,8 +9,8 @@ mod node_access;
 mod record;
 mod resources;
 mod restore;
-mod rollback;
 mod spellings;
+mod unusual_certificates;
 
 use std::collections::BTreeSet;
 

@@ -3,12 +3,12 @@
 //! During a rolling upgrade an older binary may still apply, read and rewrite every record. Code
 //! that would store something the older binary misreads calls [`require`] first. The version never
 //! decreases, so a check does not have to be part of a transaction's read set.
+//!
+//! No request changes a state below [`ClusterVersion::MINIMUM`], so only later versions need a check.
+//! An opened snapshot keeps the version of its file, which can be as low as 1.
 
+use crate::state::View;
 pub use crate::types::ClusterVersion;
-use crate::{
-    state::View,
-    types::limits::{BOUND_CIDRS_V2_MAX, POLICIES_V6_MAX},
-};
 
 /// The command that raises the cluster version.
 pub const RAISE_COMMAND: &str = "tenure operator cluster-version raise";
@@ -44,7 +44,7 @@ pub fn is_at_least(view: &View<'_>, version: ClusterVersion) -> bool {
 }
 
 /// Checks that the cluster is at `required` or later. `?` converts the error into a
-/// `RequestError`, a `MountError` or a `TokenError`.
+/// `RequestError` or a `TokenError`.
 ///
 /// # Errors
 /// The version has not been raised yet. The message names `feature` and [`RAISE_COMMAND`].
@@ -64,42 +64,14 @@ pub fn require(
     })
 }
 
-/// Checks that every node can read a record that holds `count` CIDR blocks.
-///
-/// # Errors
-/// The list is too long for the cluster version.
-pub fn require_for_cidrs(view: &View<'_>, count: usize) -> Result<(), VersionTooLow> {
-    if count <= BOUND_CIDRS_V2_MAX {
-        Ok(())
-    } else {
-        require(
-            view,
-            ClusterVersion::V3,
-            "a list of more than 64 CIDR blocks",
-        )
-    }
-}
-
-/// Checks that every node can read a record that holds `count` policy names.
-///
-/// # Errors
-/// The list is too long for the cluster version.
-pub fn require_for_policies(view: &View<'_>, count: usize) -> Result<(), VersionTooLow> {
-    if count <= POLICIES_V6_MAX {
-        return Ok(());
-    }
-    require(view, ClusterVersion::V7, "a list of more than 256 policies")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::{
         barrier::{Barrier, Keyring},
-        mount::MountError,
         request_error::RequestError,
         testing::{MemoryStore, TestRandom},
-        token::ErrorKind,
+        token::{ErrorKind, TokenError},
         types::UnixMillis,
     };
 
@@ -110,19 +82,19 @@ mod tests {
         let mut store = MemoryStore::default();
         let view = View::root(&store, &barrier);
         assert_eq!(current(&view), ClusterVersion::CURRENT);
-        assert_eq!(require(&view, ClusterVersion::V2, "a feature"), Ok(()));
+        assert_eq!(require(&view, ClusterVersion::V10, "a feature"), Ok(()));
 
-        store.set_cluster_version(ClusterVersion::V1);
+        store.set_cluster_version(ClusterVersion::V9);
         let view = View::root(&store, &barrier);
-        assert!(is_at_least(&view, ClusterVersion::V1));
-        assert!(!is_at_least(&view, ClusterVersion::V2));
-        let error = require(&view, ClusterVersion::V2, "a feature").unwrap_err();
-        for converted in [RequestError::from(error), MountError::from(error).into()] {
+        assert!(is_at_least(&view, ClusterVersion::V9));
+        assert!(!is_at_least(&view, ClusterVersion::V10));
+        let error = require(&view, ClusterVersion::V10, "a feature").unwrap_err();
+        for converted in [RequestError::from(error), TokenError::from(error).into()] {
             assert_eq!(converted.kind, ErrorKind::FailedPrecondition);
             assert_eq!(converted.reason, "CLUSTER_VERSION_TOO_LOW");
             assert_eq!(
                 converted.message,
-                "a feature requires cluster version 2, but the cluster is at version 1: upgrade \
+                "a feature requires cluster version 10, but the cluster is at version 9: upgrade \
                  every node, then run `tenure operator cluster-version raise`"
             );
         }

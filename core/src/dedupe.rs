@@ -5,7 +5,6 @@
 
 use crate::{
     barrier::{BarrierError, RequestHash, TokenHash},
-    cluster_version::{self, ClusterVersion},
     random::Random,
     state::{DedupeRecord, Dedupes, Due, DueKind, IssueAttempt, ReadError, TimeIndex, Txn, View},
     token::TokenError,
@@ -202,7 +201,7 @@ impl PendingRequest {
             expires: self.until,
             wrapped: false,
             pending: true,
-            attempt: attempt.filter(|_| cluster_version::is_at_least(view, ClusterVersion::V3)),
+            attempt,
         };
         self.key.write(view, txn, &row, random)
     }
@@ -247,8 +246,8 @@ impl WorkLink {
         Self(view.barrier().work_hash(name))
     }
 
-    /// Stores the link from cluster version 9, in the request's first transaction. If an earlier
-    /// request started the work, its link stays.
+    /// Stores the link in the request's first transaction. If an earlier request started the work,
+    /// its link stays.
     pub fn store(
         &self,
         view: &View<'_>,
@@ -257,9 +256,7 @@ impl WorkLink {
         now: UnixMillis,
         random: &mut dyn Random,
     ) -> Result<(), TokenError> {
-        if !cluster_version::is_at_least(view, ClusterVersion::V9)
-            || view.get::<Dedupes>(&self.0)?.is_some()
-        {
+        if view.get::<Dedupes>(&self.0)?.is_some() {
             return Ok(());
         }
 
@@ -513,12 +510,6 @@ mod tests {
             "v-app-1"
         );
         fixture.record(1, "id", b"body", b"answer");
-        assert_eq!(interrupted(&fixture, &request, TERM + 1), None);
-
-        // Nothing new is stored before the cluster version is raised.
-        let mut fixture = Fixture::new();
-        fixture.store.set_cluster_version(ClusterVersion::V2);
-        let request = fixture.begin(NOW.saturating_add_ms(5));
         assert_eq!(interrupted(&fixture, &request, TERM + 1), None);
     }
 

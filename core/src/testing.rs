@@ -91,9 +91,14 @@ pub struct MemoryStore {
 }
 
 impl MemoryStore {
-    /// Sets the cluster version. [`ClusterVersion::V1`] simulates a cluster that is being upgraded.
+    /// Sets the cluster version. [`ClusterVersion::MINIMUM`] simulates a cluster that is being upgraded.
     pub fn set_cluster_version(&mut self, version: ClusterVersion) {
         self.cluster_version = Some(version);
+    }
+
+    /// Sets a version below the minimum, as in an opened snapshot or in data that is not raised yet.
+    pub fn set_old_cluster_version(&mut self, version: u32) {
+        self.set_cluster_version(ClusterVersion(version));
     }
 
     /// Applies `ops` at the next revision. Like the real state machine, it does not check for

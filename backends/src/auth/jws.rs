@@ -86,13 +86,9 @@ impl PublicKey {
 
     /// Returns whether the key is well-formed and of a supported type, whatever its size.
     pub fn is_well_formed(&self) -> bool {
-        self.is_for_any(&algorithm_names())
-    }
-
-    /// Returns whether the key is of the type that one of the named algorithms uses.
-    pub fn is_for_any(&self, names: &[&str]) -> bool {
-        let mut algorithms = ALGORITHMS.iter().filter(|(name, _)| names.contains(name));
-        algorithms.any(|(_, algorithm)| ParsedPublicKey::new(*algorithm, &self.0).is_ok())
+        ALGORITHMS
+            .iter()
+            .any(|(_, algorithm)| ParsedPublicKey::new(*algorithm, &self.0).is_ok())
     }
 
     /// Returns whether one of the algorithms can use the key.

@@ -5,7 +5,6 @@ use std::num::NonZeroU32;
 
 use serde_json::{Value, json};
 use tenure_core::{
-    cluster_version::{self, ClusterVersion},
     request_error::RequestError,
     state::{BackendRows, ReadError, Table},
     token::{TokenParams, TokenType},
@@ -42,13 +41,11 @@ pub const STRICTLY_BIND_IP: Unsupported = Unsupported::rejected(
 /// # Errors
 /// Fails if a name is invalid or is `root`, or if there are too many.
 pub fn check_login_policies(
-    request: &Request<'_>,
     field: &Field,
     names: Vec<String>,
 ) -> Result<Vec<String>, RequestError> {
     let policies =
         AsWritten::policies(&names).map_err(|error| RequestError::argument(field.name, error))?;
-    cluster_version::require_for_policies(request.context.view, names.len())?;
 
     if policies.is_root() {
         Err(RequestError::argument(
@@ -104,7 +101,7 @@ record! {
     }
     internal {
         /// The legacy names under which fields were last written. As in Vault, a read returns those
-        /// fields under both names. Empty below cluster version 3.
+        /// fields under both names.
         #[prost(string, repeated, tag = 10)]
         legacy_names: Vec<String>;
     }
@@ -115,7 +112,7 @@ record! {
 fn parse_policies(request: &Request<'_>, field: &Field) -> Parsed<Vec<String>> {
     let names = request.string_list(field)?;
     names
-        .map(|names| check_login_policies(request, field, names))
+        .map(|names| check_login_policies(field, names))
         .transpose()
 }
 
@@ -169,7 +166,7 @@ impl TokenFields {
     pub fn update_policies(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
         let field = request.as_sent(&Self::FIELD.token_policies);
         if let Some(names) = request.string_list(&field)? {
-            self.token_policies = check_login_policies(request, &field, names)?;
+            self.token_policies = check_login_policies(&field, names)?;
         }
         self.record_names(request, &[Self::FIELD.token_policies]);
         Ok(())
@@ -189,8 +186,7 @@ impl TokenFields {
         if is_set(legacy) || is_set(field) {
             self.legacy_names.retain(|name| name != legacy.name);
         }
-        if is_set(legacy) && cluster_version::is_at_least(request.context.view, ClusterVersion::V3)
-        {
+        if is_set(legacy) {
             self.legacy_names.push(legacy.name.to_owned());
         }
     }

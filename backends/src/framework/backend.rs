@@ -114,7 +114,7 @@ impl Backend {
             has_case_insensitive_aliases: false,
             periodic: None,
             credentials: None,
-            min_cluster_version: ClusterVersion::V1,
+            min_cluster_version: ClusterVersion::MINIMUM,
             configuration: Configuration::excluding(&[]),
             issuing_writes: &[],
             restore: None,

@@ -141,7 +141,7 @@ impl Field {
             legacy_names: &[],
             write_only: false,
             restricts: false,
-            min_cluster_version: ClusterVersion::V1,
+            min_cluster_version: ClusterVersion::MINIMUM,
             members: &[],
             unmasked: false,
             text_format: TextFormat::Line,

@@ -2,8 +2,6 @@
 
 use std::fmt::Write;
 
-use tenure_core::types::ClusterVersion;
-
 use super::{
     backend::{Backend, Endpoint, Verb},
     fields::{Field, FieldKind},
@@ -55,17 +53,11 @@ impl Field {
         for name in self.legacy_names {
             let _ = write!(text, " Deprecated name: `{name}`.");
         }
-        if let Some(version) = released_version(self.min_cluster_version) {
+        if let Some(version) = self.min_cluster_version.above_minimum() {
             let _ = write!(text, " Requires cluster version {version}.");
         }
         text
     }
-}
-
-/// Returns the cluster version that operators need for a feature of `version`, if they need one.
-/// No cluster is at version 2 or 3, because one release added them together with version 4.
-pub fn released_version(version: ClusterVersion) -> Option<ClusterVersion> {
-    (version > ClusterVersion::V1).then(|| version.max(ClusterVersion::V4))
 }
 
 impl Backend {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tenure_core::{
     cluster_version,
     request_error::RequestError,
-    types::{AsWritten, Cidrs, ClusterVersion, Secret, Ttl},
+    types::{AsWritten, Cidrs, Secret, Ttl},
 };
 
 use super::{coercion::is_negative, fields::Field, request::Request};
@@ -35,8 +35,8 @@ impl<'a> Request<'a> {
     /// # Errors
     /// Fails if the cluster version is too low.
     pub fn require_version(&self, field: &Field) -> Result<(), RequestError> {
-        if field.min_cluster_version > ClusterVersion::V1 {
-            cluster_version::require(self.context.view, field.min_cluster_version, field.name)?;
+        if let Some(version) = field.min_cluster_version.above_minimum() {
+            cluster_version::require(self.context.view, version, field.name)?;
         }
         Ok(())
     }
@@ -131,13 +131,9 @@ impl<'a> Request<'a> {
     /// Returns a list of IP addresses and CIDR blocks.
     ///
     /// # Errors
-    /// Fails if the value has the wrong type, or is too long for the cluster version.
+    /// Fails if the value has the wrong type.
     pub fn networks(&self, field: &Field) -> Result<Option<AsWritten<Cidrs>>, RequestError> {
-        let networks = self.body.values.read(field, Field::networks)?;
-        if let Some(networks) = &networks {
-            cluster_version::require_for_cidrs(self.context.view, networks.items().len())?;
-        }
-        Ok(networks)
+        self.body.values.read(field, Field::networks)
     }
 
     /// Returns a map of strings. `None` represents `null`, which removes the entry in a patch.

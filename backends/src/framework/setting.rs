@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use tenure_core::{cluster_version, request_error::RequestError, types::Ttl};
+use tenure_core::{request_error::RequestError, types::Ttl};
 
 use super::{
     fields::{Field, FieldKind},
@@ -106,16 +106,6 @@ impl<'a, T: Setting> Codec<'a, T> {
             is_hidden: self.field.write_only,
             ..self
         }
-    }
-
-    /// Drops a value that the cluster version cannot store yet, instead of rejecting it. Use it
-    /// only for a setting without effect, and warn the caller.
-    pub fn drop_if_too_new(self) -> Self {
-        self.parse(|request, field| {
-            let view = request.context.view;
-            let is_storable = cluster_version::is_at_least(view, field.min_cluster_version);
-            Ok(T::parse(request, field)?.filter(|_| is_storable))
-        })
     }
 
     /// Returns the value for a new record.

@@ -2,7 +2,6 @@
 //! endpoints through which watchers are authorized and read the values.
 
 use tenure_core::{
-    event::record_secret_event,
     request_error::RequestError,
     state::{SecretChange, SecretEvent, SecretOperation, Txn},
     types::Path,
@@ -60,7 +59,7 @@ impl Scope<'_> {
             latest_version,
             at: self.context.now,
         };
-        record_secret_event(self.context.view, txn, SecretEvent::Changed(change));
+        txn.emit_secret_event(SecretEvent::Changed(change));
         Ok(())
     }
 }

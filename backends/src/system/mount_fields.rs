@@ -2,8 +2,6 @@
 
 #![expect(missing_docs, reason = "each field has its help text")]
 
-use tenure_core::types::ClusterVersion;
-
 use super::token_role_fields::{TOKEN_TYPE_NAME, TOKEN_TYPES};
 use crate::{
     Comparison,
@@ -31,7 +29,6 @@ const fn stored_flag(name: &'static str) -> Field {
         "Stored and returned for compatibility with Vault. It has no effect.",
     )
     .ignored_if_empty()
-    .since(ClusterVersion::V2)
 }
 
 pub const TYPE: Field = Field::new(
@@ -83,15 +80,13 @@ pub const LISTING_VISIBILITY: Field = Field::new(
     Text,
     "`hidden` or `unauth`. With `unauth`, the mount is listed without a token, and the console offers an auth method on its sign-in page.",
 )
-.cleared_by_null()
-.since(ClusterVersion::V2);
+.cleared_by_null();
 pub const CASE_INSENSITIVE_ALIASES: Field = Field::new(
     "case_insensitive_aliases",
     Bool,
     "Match an auth method's entity aliases in any case. New ldap mounts do so by default.",
 )
-.ignored_if_empty()
-.since(ClusterVersion::V5);
+.ignored_if_empty();
 pub const AUDIT_REQUEST_KEYS: Field = names(
     "audit_non_hmac_request_keys",
     "Request fields whose values are not hashed in audit records.",
@@ -103,13 +98,11 @@ pub const AUDIT_RESPONSE_KEYS: Field = names(
 pub const REQUEST_HEADERS: Field = names(
     "passthrough_request_headers",
     "Header names. They have no effect: no backend reads request headers.",
-)
-.since(ClusterVersion::V2);
+);
 pub const RESPONSE_HEADERS: Field = names(
     "allowed_response_headers",
     "Header names. They have no effect: no backend sets response headers.",
-)
-.since(ClusterVersion::V2);
+);
 pub const SEAL_WRAP: Field = stored_flag("seal_wrap");
 pub const LOCAL: Field = stored_flag("local");
 pub const EXTERNAL_ENTROPY_ACCESS: Field = stored_flag("external_entropy_access");

@@ -2,8 +2,6 @@
 
 #![expect(missing_docs, reason = "each field has its help text")]
 
-use tenure_core::types::ClusterVersion;
-
 use crate::{
     Comparison,
     fields::{
@@ -58,8 +56,7 @@ pub const ALLOWED_ENTITY_ALIASES: Field = names(
     "allowed_entity_aliases",
     "Values that a token's `entity_alias` can have, with `*` as a wildcard.",
 )
-.compared_as(Comparison::ANY_CASE)
-.since(ClusterVersion::V4);
+.compared_as(Comparison::ANY_CASE);
 pub const ORPHAN: Field = Field::new("orphan", Bool, "Create tokens without a parent.");
 pub const RENEWABLE: Field = Field::new("renewable", Bool, "Whether tokens can be renewed.")
     .default("true")

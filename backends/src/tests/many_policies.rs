@@ -1,6 +1,6 @@
-//! Lists of more than 256 policies, which release 0.4.0 cannot read.
+//! Tests of long lists of policies.
 
-use tenure_core::types::{ClusterVersion, limits::POLICIES_MAX};
+use tenure_core::types::limits::POLICIES_MAX;
 
 use crate::{auth, testing::*};
 
@@ -21,7 +21,7 @@ fn new_cluster() -> TestCluster {
 }
 
 #[test]
-fn long_lists_need_version_7() {
+fn every_list_has_the_same_limit() {
     let mut cluster = new_cluster();
 
     for (path, field) in [
@@ -35,13 +35,7 @@ fn long_lists_need_version_7() {
         ("identity/entity/name/a", "policies"),
         ("identity/group/name/a", "policies"),
     ] {
-        for (version, count, expected) in [
-            (ClusterVersion::V6, 256, "OK"),
-            (ClusterVersion::V6, 257, "CLUSTER_VERSION_TOO_LOW"),
-            (ClusterVersion::V7, POLICIES_MAX, "OK"),
-            (ClusterVersion::V7, POLICIES_MAX + 1, "INVALID_ARGUMENT"),
-        ] {
-            cluster.store.set_cluster_version(version);
+        for (count, expected) in [(POLICIES_MAX, "OK"), (POLICIES_MAX + 1, "INVALID_ARGUMENT")] {
             let written = cluster.write(path, json!({ field: names(count).join(",") }));
             assert_eq!(reason(written), expected, "{count} at {path}");
         }
@@ -49,7 +43,7 @@ fn long_lists_need_version_7() {
 }
 
 #[test]
-fn the_default_policy_of_a_login_counts_too() {
+fn a_token_with_many_policies_can_be_renewed() {
     let mut cluster = new_cluster();
     cluster
         .write(
@@ -57,14 +51,9 @@ fn the_default_policy_of_a_login_counts_too() {
             json!({ "token_policies": names(256) }),
         )
         .unwrap();
-    let log_in = |cluster: &mut TestCluster| {
-        cluster.log_in("auth/userpass/login/a", json!({ "password": "a" }))
-    };
 
-    cluster.store.set_cluster_version(ClusterVersion::V6);
-    assert_eq!(reason(log_in(&mut cluster)), "CLUSTER_VERSION_TOO_LOW");
-
-    cluster.store.set_cluster_version(ClusterVersion::V7);
-    let token = log_in(&mut cluster).unwrap();
+    let token = cluster
+        .log_in("auth/userpass/login/a", json!({ "password": "a" }))
+        .unwrap();
     assert_eq!(reason(cluster.renew(&token.id)), "OK");
 }

@@ -36,7 +36,7 @@ record! {
         password: String = Text.secret(), check(trimmed);
         /// A recent addition.
         #[prost(string, repeated, tag = 4)]
-        hosts: Vec<String> = StringList.since(ClusterVersion::V5), omit_if_empty();
+        hosts: Vec<String> = StringList.since(ClusterVersion::V10), omit_if_empty();
     }
     inputs {
         /// Whether the hook fails.
@@ -96,7 +96,7 @@ fn fields_and_stored_bytes_follow_the_rows() {
     let mut role = Role::with_defaults();
     assert_eq!(role.encode_to_vec(), b"\x08\x3c\x12\x01s\x2a\x00");
     let body = json!({"password": "p\n", "strict": false});
-    let read = apply(&mut role, ClusterVersion::V5, Verb::Write, body);
+    let read = apply(&mut role, ClusterVersion::V10, Verb::Write, body);
     assert_eq!(read, r#"{"size":"s","strict":false,"ttl":60}"#);
     let stored = b"\x08\x3c\x12\x01s\x1a\x01p\x2a\x02\x08\x01\x30\x01";
     assert_eq!(role.encode_to_vec(), stored);
@@ -115,7 +115,7 @@ fn writes_and_patches_change_only_the_fields_that_they_contain() {
         (patch, json!({"ttl": null, "size": "l"}), (0, "l")),
         (write, json!({"ttl": "1m", "size": ""}), (60, "s")),
     ] {
-        apply(&mut role, ClusterVersion::V5, verb, body.clone());
+        apply(&mut role, ClusterVersion::V10, verb, body.clone());
         assert_eq!((role.ttl, role.size.as_str()), expected, "{body}");
     }
 }
@@ -125,11 +125,11 @@ fn errors_name_the_field_as_it_was_sent() {
     for (body, expected) in [
         (json!({"lease": true}), "lease: must be a duration"),
         (json!({"fail": true}), "failed"),
-        (json!({"hosts": "a"}), "hosts requires cluster version 5"),
+        (json!({"hosts": "a"}), "hosts requires cluster version 10"),
         (json!({"hosts": []}), r#"{"size":"s","#),
     ] {
         let mut role = Role::with_defaults();
-        let result = apply(&mut role, ClusterVersion::V4, Verb::Write, body);
+        let result = apply(&mut role, ClusterVersion::V9, Verb::Write, body);
         assert!(result.starts_with(expected), "{result}");
     }
 }

@@ -10,8 +10,6 @@ pub(crate) mod decimal;
 pub(crate) mod name;
 pub(crate) mod name_constraints;
 pub(crate) mod pem;
-pub(crate) mod pinning;
 pub(crate) mod public_key;
-pub(crate) mod rollback;
 pub(crate) mod serial;
 pub(crate) mod uri;

@@ -1,10 +1,8 @@
 //! Turns the deletion times of kv versions into events. A version becomes unreadable when its time
 //! passes, without a write, so an index of those times drives a background job that emits the event.
 
-use super::{SECRET_EVENTS_VERSION, record_secret_event};
 use crate::{
     barrier::NameChain,
-    cluster_version::is_at_least,
     names::{self, NamePath},
     state::{
         KvDeletionKey, KvDeletions, KvMetadatas, KvVersionInfo, MountNamespaces, ReadError,
@@ -26,16 +24,11 @@ pub fn scheduled_deletions(versions: &[KvVersionInfo], now: UnixMillis) -> Vec<(
 
 /// Updates the index for a secret whose [`scheduled_deletions`] change from `before` to `after`.
 pub fn reschedule_deletions(
-    view: &View<'_>,
     txn: &mut Txn,
     secret: &NamePath<'_>,
     before: &[(u64, UnixMillis)],
     after: &[(u64, UnixMillis)],
 ) {
-    if !is_at_least(view, SECRET_EVENTS_VERSION) {
-        return;
-    }
-
     let key = |&(version, at): &(u64, UnixMillis)| KvDeletionKey::Version {
         at,
         mount: secret.key().0,
@@ -85,7 +78,7 @@ pub fn report_due_deletions(
         txn.delete::<KvDeletions>(&row.key);
         last = Some(at);
         if let Some(change) = deletion_change(view, (mount, name), version, at)? {
-            record_secret_event(view, &mut txn, SecretEvent::Changed(change));
+            txn.emit_secret_event(SecretEvent::Changed(change));
         }
     }
 
@@ -176,7 +169,7 @@ pub fn backfill_deletions(
         let secret = NamePath::new(view.barrier(), mount, &segments);
         if let Some(metadata) = view.get::<KvMetadatas>(&secret.key())? {
             let scheduled = scheduled_deletions(&metadata.value.versions, context.now);
-            reschedule_deletions(view, &mut txn, &secret, &[], &scheduled);
+            reschedule_deletions(&mut txn, &secret, &[], &scheduled);
         }
     }
 

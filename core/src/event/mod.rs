@@ -19,9 +19,7 @@ pub use kv_deletions::{
     scheduled_deletions,
 };
 pub use read::{floor, page, page_between, resume_floor};
-pub use secrets::{
-    SECRET_EVENTS_VERSION, record_secret_event, resume_recording, secret_page, start_recording,
-};
+pub use secrets::{resume_recording, secret_page, secret_resume_floor, start_recording};
 pub use tidy::{EventTidy, EventTidyStep};
 pub use tokens::{TokenNotice, WatchedTokens};
 pub use topic::EventTopic;

@@ -121,8 +121,7 @@ fn secret_events_count_against_the_limits_and_are_deleted() {
     let (mut cluster, mut tidy) = (TestCluster::new(5), EventTidy::with_limits(2_000, 500));
     for round in 0..100 {
         let mut txn = Txn::default();
-        let view = View::root(&cluster.store, &cluster.barrier);
-        record_secret_event(&view, &mut txn, SecretEvent::RecordingStarted);
+        txn.emit_secret_event(SecretEvent::RecordingStarted);
         cluster.apply(txn);
         if round % 20 == 0 {
             emit_events(&mut cluster, 10);

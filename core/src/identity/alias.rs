@@ -13,7 +13,6 @@ use super::{
     table::{check_name, save},
 };
 use crate::{
-    cluster_version::{self, ClusterVersion},
     mount::{MountKind, is_token_accessor, token_mount},
     random::Random,
     state::{AliasRecord, EntityRecord, LoginRecord, MountRecord, ReadError, Txn},
@@ -327,13 +326,8 @@ pub fn auth_mount(context: Context<'_>, accessor: &str) -> Result<Option<MountRe
 
 /// Returns the mount with this accessor, if an alias can refer to it.
 pub(super) fn check_mount(context: Context<'_>, accessor: &str) -> Result<MountRecord, TokenError> {
-    let Some(mount) = auth_mount(context, accessor)? else {
+    auth_mount(context, accessor)?.ok_or_else(|| {
         let problem = "invalid mount accessor: no auth method has this accessor";
-        return Err(TokenError::argument("mount_accessor", problem));
-    };
-    if is_token_accessor(accessor) {
-        // An older release would compute another index key, because it does not ignore case here.
-        cluster_version::require(context.view, ClusterVersion::V4, "an alias at auth/token")?;
-    }
-    Ok(mount)
+        TokenError::argument("mount_accessor", problem)
+    })
 }

@@ -10,7 +10,6 @@ use super::{
     table::{check_name, generated_name, remove, save},
 };
 use crate::{
-    cluster_version,
     random::Random,
     state::{AliasHistory, EntityRecord, Member, Txn},
     token::{self, Context, Plan, TokenError},
@@ -96,9 +95,6 @@ pub fn write(
             "policies",
             "an entity cannot have the root policy",
         ));
-    }
-    if let Some(policies) = &change.policies {
-        cluster_version::require_for_policies(context.view, policies.items().len())?;
     }
 
     let is_new = found.is_none();

@@ -9,7 +9,6 @@ use super::{
 };
 use crate::{
     barrier::{Barrier, NameHash},
-    cluster_version::{self, ClusterVersion},
     random::Random,
     state::{GroupKeys, GroupRecord, Groups, Member, ReadError, Table, Txn},
     token::{Context, Plan, TokenError},
@@ -105,9 +104,8 @@ pub(super) fn new_group(
     context: Context<'_>,
     external: bool,
     random: &mut dyn Random,
-) -> Result<GroupRecord, TokenError> {
-    cluster_version::require(context.view, ClusterVersion::V4, "an identity group")?;
-    Ok(GroupRecord {
+) -> GroupRecord {
+    GroupRecord {
         id: GroupId::issue(random),
         name: generated_name("group", random),
         external,
@@ -118,7 +116,7 @@ pub(super) fn new_group(
         modify_index: 0,
         created: context.now,
         updated: context.now,
-    })
+    }
 }
 
 /// Inserts or updates a group and its index rows. The caller must have checked that its name and
@@ -144,8 +142,7 @@ pub(super) fn save(
 /// one.
 ///
 /// # Errors
-/// The ID does not exist, the name belongs to another group, a field is invalid, or the cluster
-/// version is too low.
+/// The ID does not exist, the name belongs to another group, or a field is invalid.
 pub fn write_group(
     context: Context<'_>,
     id: Option<GroupId>,
@@ -173,7 +170,7 @@ pub fn write_group(
 
     let current = match &found {
         Some(found) => GroupRecord::clone(found),
-        None => new_group(context, change.external.unwrap_or(false), random)?,
+        None => new_group(context, change.external.unwrap_or(false), random),
     };
     if change.external == Some(!current.external) {
         return invalid("type", "group type cannot be changed");
@@ -186,7 +183,6 @@ pub fn write_group(
         ..current
     };
 
-    cluster_version::require_for_policies(context.view, group.policies.items().len())?;
     if group.policies.is_root() {
         return invalid("policies", "a group cannot have the root policy");
     }

@@ -69,7 +69,7 @@ pub fn write_group_alias(
     }
 
     let mut target = match change.group.or(source_id) {
-        None => new_group(context, true, random)?,
+        None => new_group(context, true, random),
         Some(id) => match find_group(context, GroupLookup::Id(id))? {
             Some(group) => GroupRecord::clone(&group),
             None => return invalid("canonical_id", "no group has this ID"),

@@ -1,13 +1,13 @@
-//! Records the moves, renames and deletions of entity aliases, from cluster version 8 on. A token
-//! keeps the entity that it was issued for, so only this history connects it to its login's present
-//! entity. A history is bounded, and must never claim to be complete if it is not.
+//! Records the moves, renames and deletions of entity aliases. A token keeps the entity that it was
+//! issued for, so only this history connects it to its login's present entity. A history is bounded,
+//! and must never claim to be complete if it is not. Changes before cluster version 8 were not
+//! recorded.
 
 use std::collections::BTreeSet;
 
 use super::table::index_key;
 use crate::{
     barrier::{Barrier, NameHash},
-    cluster_version::{self, ClusterVersion},
     random::Random,
     state::{
         AliasHistory, AliasOrigin, AliasRecord, Entities, EntityRecord, FormerAlias, FormerAliases,
@@ -38,12 +38,8 @@ pub(super) fn with_history(
     Ok(entity)
 }
 
-/// Returns the history that the cluster version and the limits allow to be stored.
-pub(super) fn storable(context: Context<'_>, mut history: AliasHistory) -> AliasHistory {
-    if !cluster_version::is_at_least(context.view, ClusterVersion::V8) {
-        return AliasHistory::default();
-    }
-
+/// Returns the history that the limits allow to be stored.
+pub(super) fn storable(mut history: AliasHistory) -> AliasHistory {
     history.has_all_origins &= keep_latest(&mut history.origins, ALIAS_ORIGINS_MAX);
     history.has_all_former_aliases &= keep_latest(&mut history.former_aliases, FORMER_ALIASES_MAX);
     history

@@ -14,7 +14,6 @@ use super::{
     table::{remove, save},
 };
 use crate::{
-    cluster_version::{self, ClusterVersion},
     random::Random,
     state::{AliasRecord, EntityRecord, GroupRecord, Member, Txn},
     token::{Context, Plan, TokenError},
@@ -27,8 +26,8 @@ const SOURCES: &str = "from_entity_ids";
 /// one mount, `aliases_to_keep` must name one of those aliases, and the others are deleted.
 ///
 /// # Errors
-/// An entity does not exist, aliases conflict, a disabled entity would be merged into an enabled
-/// one, or the cluster version is too low.
+/// An entity does not exist, aliases conflict, or a disabled entity would be merged into an enabled
+/// one.
 pub fn merge(
     context: Context<'_>,
     target: EntityId,
@@ -36,8 +35,6 @@ pub fn merge(
     aliases_to_keep: &[AliasId],
     random: &mut dyn Random,
 ) -> Result<Plan<()>, TokenError> {
-    cluster_version::require(context.view, ClusterVersion::V4, "merging entities")?;
-
     let target = read(context, &target)?
         .ok_or_else(|| TokenError::argument("to_entity_id", "no entity has this ID"))?;
     let sources = read_sources(context, &target, sources)?;

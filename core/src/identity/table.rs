@@ -170,7 +170,7 @@ pub(super) fn save(
         let problem = format!("an entity and its aliases must not exceed {ENTITY_BYTES_MAX} bytes");
         return Err(TokenError::argument("metadata", problem));
     }
-    entity.alias_history = history::storable(context, alias_history);
+    entity.alias_history = history::storable(alias_history);
 
     let view = context.view;
     let before = view.get::<Entities>(&entity.id)?;

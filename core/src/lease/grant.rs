@@ -5,14 +5,13 @@ use super::{
     entry::{ValidLease, depend_on_prefix_tombstones},
 };
 use crate::{
-    cluster_version::{self, ClusterVersion},
     namespace, quota,
     random::Random,
     state::{
-        BatchLeases, BatchOwner, Due, DueKind, EventKind, LeaseRecord, LeasedCredential, Leases,
-        LeasesByToken, Row, TimeIndex, Txn,
+        BatchLeases, Due, DueKind, EventKind, LeaseRecord, LeasedCredential, Leases, LeasesByToken,
+        Row, TimeIndex, Txn,
     },
-    token::{self, CallerToken, Context, Permit, Plan, RequestedTtls, TokenEntry, TtlConfig},
+    token::{self, CallerToken, Context, Permit, Plan, RequestedTtls, TtlConfig},
     types::{
         LeaseId, Path, Secret, Ttl, TtlRequest,
         limits::{CREDENTIAL_ISSUE_MS_MAX, LEASE_PAYLOAD_BYTES_MAX},
@@ -97,7 +96,8 @@ pub(super) fn create_lease(
     let mut granted = token::grant(&new.bounds, requested_ttls, context.now);
     let mut ttl = granted.ttl.unwrap_or(new.bounds.default_ttl());
 
-    let batch = owner_if_batch(context, caller.entry());
+    let entry = caller.entry();
+    let batch = entry.is_batch().then(|| token::batch_owner_of(entry));
     let mut expires = context.now.saturating_add(ttl);
     if let Some(batch_token_expiry) = batch.as_ref().map(|batch| batch.expires)
         && batch_token_expiry < expires
@@ -182,15 +182,6 @@ pub(super) fn create_lease(
             warnings: granted.warnings,
         },
     })
-}
-
-/// Returns the owner details to store in the lease if the owner is a batch token.
-fn owner_if_batch(context: Context<'_>, owner: &TokenEntry) -> Option<BatchOwner> {
-    let mut batch = owner.is_batch().then(|| token::batch_owner_of(owner))?;
-    if !cluster_version::is_at_least(context.view, ClusterVersion::V7) {
-        batch.entity = None;
-    }
-    Some(batch)
 }
 
 /// Returns the warning for a lease whose TTL was capped by its batch token.

@@ -1,11 +1,7 @@
 //! Validation and tuning of [`MountAttributes`].
 
 use super::MountError;
-use crate::{
-    cluster_version::{self, ClusterVersion},
-    state::{MountAttributes, View},
-    types::limits::MOUNT_HEADERS_BYTES_MAX,
-};
+use crate::{state::MountAttributes, types::limits::MOUNT_HEADERS_BYTES_MAX};
 
 /// The value of `listing_visibility` that describes Vault's default behaviour.
 const HIDDEN: &str = "hidden";
@@ -49,16 +45,12 @@ impl AttributesChange {
     }
 }
 
-/// Validates attributes and returns them as they are to be stored.
-///
-/// Binaries from before cluster version 2 drop the attributes whenever they rewrite the mount
-/// table, so none can be stored until the version is raised.
+/// Validates attributes and returns them.
 ///
 /// # Errors
-/// A value is invalid, or requires a higher cluster version.
-pub(super) fn storable_attributes(
-    view: &View<'_>,
-    mut attributes: MountAttributes,
+/// A value is invalid.
+pub(super) fn validate_attributes(
+    attributes: MountAttributes,
 ) -> Result<MountAttributes, MountError> {
     if !["", HIDDEN, UNAUTH].contains(&attributes.listing_visibility.as_str()) {
         return Err(MountError::argument(
@@ -87,43 +79,6 @@ pub(super) fn storable_attributes(
                 "must be at most {MOUNT_HEADERS_BYTES_MAX} bytes, without control characters"
             );
             return Err(MountError::argument(field, problem));
-        }
-    }
-
-    if cluster_version::is_at_least(view, ClusterVersion::V2) {
-        return Ok(attributes);
-    }
-
-    // The `generic` alias and `hidden` visibility behave like the defaults. Storing them as the
-    // defaults keeps such requests working during an upgrade.
-    attributes.generic_alias = false;
-    if attributes.listing_visibility == HIDDEN {
-        attributes.listing_visibility.clear();
-    }
-
-    for (field, is_set) in [
-        ("seal_wrap", attributes.seal_wrap),
-        ("local", attributes.local),
-        (
-            "external_entropy_access",
-            attributes.external_entropy_access,
-        ),
-        ("force_no_cache", attributes.force_no_cache),
-        (
-            "listing_visibility",
-            !attributes.listing_visibility.is_empty(),
-        ),
-        (
-            "passthrough_request_headers",
-            !attributes.passthrough_request_headers.is_empty(),
-        ),
-        (
-            "allowed_response_headers",
-            !attributes.allowed_response_headers.is_empty(),
-        ),
-    ] {
-        if is_set {
-            cluster_version::require(view, ClusterVersion::V2, field)?;
         }
     }
 

@@ -5,14 +5,12 @@ use std::{collections::BTreeMap, mem, num::NonZeroU32};
 
 use super::{
     ManageMounts, MountError, MountInfo, MountKind, MountPrecondition,
-    attributes::{AttributesChange, storable_attributes},
+    attributes::{AttributesChange, validate_attributes},
     index,
     removal::delete_data,
     table::{MountTable, is_built_in, is_reserved},
 };
 use crate::{
-    cluster_version::{self, ClusterVersion},
-    event::record_secret_event,
     identity::{self, alias_case},
     lease::{self, credential},
     namespace,
@@ -150,13 +148,12 @@ pub fn mount(
         moved_from: None,
         user_lockout: None,
         audit: new.audit,
-        attributes: storable_attributes(context.view, new.attributes)?,
+        attributes: validate_attributes(new.attributes)?,
         closing: false,
         case_insensitive_aliases: new.case_insensitive_aliases,
     };
 
     validate(&record, context)?;
-    check_description_version(&record.description, context)?;
 
     let response = MountInfo::new(record.clone(), context.ttl);
     table.mounts_mut().push(record);
@@ -222,11 +219,10 @@ pub fn unmount(
 /// revision before the replacement.
 fn notify_watchers(context: Context<'_>, txn: &mut Txn, path: &Path) {
     if MountKind::for_path(path) == MountKind::Secrets {
-        record_secret_event(
-            context.view,
-            txn,
-            SecretEvent::MountChanged(context.namespace().clone(), path.clone()),
-        );
+        txn.emit_secret_event(SecretEvent::MountChanged(
+            context.namespace().clone(),
+            path.clone(),
+        ));
     }
 }
 
@@ -300,9 +296,6 @@ pub fn tune(
 
     let mut plan = edit(permit, path, random, |_, record| {
         if let Some(description) = change.description {
-            if description != record.description {
-                check_description_version(&description, context)?;
-            }
             record.description = description;
         }
 
@@ -326,7 +319,7 @@ pub fn tune(
             .unwrap_or(mem::take(&mut audit.response));
 
         let attributes = change.attributes.apply(mem::take(&mut record.attributes));
-        record.attributes = storable_attributes(context.view, attributes)?;
+        record.attributes = validate_attributes(attributes)?;
 
         let version = record.version();
         record.options.extend(change.options);
@@ -422,15 +415,6 @@ fn edit(
     Ok(Plan { txn, response })
 }
 
-/// Rejects a description with which release 0.2.0 could not tune the mount.
-fn check_description_version(text: &str, context: Context<'_>) -> Result<(), MountError> {
-    if text.contains(['\t', '\n', '\x0c', '\r']) {
-        let feature = "a description with a line break or tab";
-        cluster_version::require(context.view, ClusterVersion::V5, feature)?;
-    }
-    Ok(())
-}
-
 /// Validates a mount record.
 fn validate(record: &MountRecord, context: Context<'_>) -> Result<(), MountError> {
     let invalid = |field, problem: String| Err(MountError::argument(field, problem));
@@ -488,9 +472,6 @@ fn validate(record: &MountRecord, context: Context<'_>) -> Result<(), MountError
         if is_set && record.kind() != MountKind::Auth {
             return invalid(field, "can only be set on auth methods".to_owned());
         }
-    }
-    if record.case_insensitive_aliases {
-        cluster_version::require(context.view, ClusterVersion::V5, alias_case::SETTING)?;
     }
 
     let max = record.max_ttl.unwrap_or(context.ttl.max_ttl());

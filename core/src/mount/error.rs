@@ -3,7 +3,6 @@
 
 use crate::{
     barrier::BarrierError,
-    cluster_version::VersionTooLow,
     state::ReadError,
     token::{ErrorKind, TokenError},
     types::{
@@ -112,12 +111,6 @@ impl MountError {
             },
             Self::Token(error) => error.reason(),
         }
-    }
-}
-
-impl From<VersionTooLow> for MountError {
-    fn from(error: VersionTooLow) -> Self {
-        Self::Token(TokenError::from(error))
     }
 }
 

@@ -11,7 +11,6 @@ use super::{
     name::too_deep,
 };
 use crate::{
-    cluster_version::{self, ClusterVersion},
     random::Random,
     request_error::RequestError,
     state::{NamespaceNames, NamespaceRecord, Namespaces, Row, RowCounts, Txn, View},
@@ -105,7 +104,6 @@ fn create(
     random: &mut dyn Random,
 ) -> Result<Plan<NamespaceRecord>, RequestError> {
     let view = context.view;
-    cluster_version::require(view, ClusterVersion::V8, "creating a namespace")?;
 
     // These reads also make the transaction conflict with the parent's deletion and with a new mount.
     if !is_open(context)? {

@@ -11,7 +11,7 @@ use crate::{
     state::{MountRecord, Namespaces, Op, RowCounts, Txn},
     testing::TestRandom,
     token::{Action, Context, Permit, Plan, authorize, identify, tests::TestCluster},
-    types::{ClusterVersion, Meta, Namespace, Path, TokenId, limits::NAMESPACES_MAX},
+    types::{Meta, Namespace, Path, TokenId, limits::NAMESPACES_MAX},
 };
 
 type Outcome<T> = Result<T, RequestError>;
@@ -288,18 +288,6 @@ fn creation_is_one_commit_of_two_rows_and_can_be_repeated() {
 
     assert_eq!(f.send(ROOT, creation, "lab").unwrap(), lab);
     assert_eq!(f.cluster.store.records().len(), rows + 2);
-}
-
-#[test]
-fn creation_requires_cluster_version_8() {
-    let (mut f, _) = Fixture::with_shop();
-
-    f.cluster.store.set_cluster_version(ClusterVersion::V7);
-
-    assert_eq!(
-        reason(f.send(ROOT, creation, "lab")),
-        crate::cluster_version::VersionTooLow::REASON
-    );
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     hcl::Position,
     state::PolicyRecord,
-    token::{Permit, TokenEntry, TokenError, TokenTarget, allowed, lookup_target},
+    token::{Permit, TokenEntry, TokenTarget, allowed, lookup_target},
     types::{PolicyName, PolicySet, limits::EXPLAINED_PATHS_MAX},
 };
 
@@ -74,7 +74,7 @@ pub fn check_draft(
     let stored = sources.all();
     require_readable(permit, context.namespace(), &stored)?;
 
-    let policy = match validate(context.view, draft) {
+    let policy = match validate(draft) {
         Ok((_, policy)) => policy,
         Err(error) => return rejection(error),
     };
@@ -126,9 +126,7 @@ pub fn check_draft(
 fn rejection(error: ManagePolicyError) -> Result<DraftReport, ManagePolicyError> {
     let (message, at) = match &error {
         ManagePolicyError::Text(cause) => (cause.to_string(), cause.at),
-        ManagePolicyError::Empty
-        | ManagePolicyError::BuiltIn(..)
-        | ManagePolicyError::Token(TokenError::VersionTooLow(_)) => (error.to_string(), None),
+        ManagePolicyError::Empty | ManagePolicyError::BuiltIn(..) => (error.to_string(), None),
         _ => return Err(error),
     };
     Ok(DraftReport {

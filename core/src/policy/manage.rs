@@ -8,9 +8,8 @@ use super::{
 };
 use crate::{
     barrier::{BarrierError, NameHash},
-    cluster_version::{self, ClusterVersion},
     random::Random,
-    state::{Policies, PolicyRecord, ReadError, Row, RowCounts, Table, Txn, View, successor},
+    state::{Policies, PolicyRecord, ReadError, Row, RowCounts, Table, Txn, successor},
     token::{
         Action, ErrorKind, MissingPrivilege, Permit, Plan, RequiredAccess, TokenError, TokenTarget,
         allowed, lookup_target,
@@ -160,7 +159,7 @@ pub fn write(
 ) -> Result<Plan<Vec<String>>, ManagePolicyError> {
     let WritePolicy(requested) = permit.action();
     let view = permit.context().view;
-    let (record, policy) = validate(view, requested)?;
+    let (record, policy) = validate(requested)?;
 
     let barrier = view.barrier();
     let key = policy_key(barrier, &record.name);
@@ -196,7 +195,6 @@ pub fn write(
 
 /// Checks that a policy may be stored. Returns the record to store, and its parsed text.
 pub(super) fn validate(
-    view: &View<'_>,
     requested: &PolicyRecord,
 ) -> Result<(PolicyRecord, Policy), ManagePolicyError> {
     let PolicyRecord {
@@ -219,22 +217,6 @@ pub(super) fn validate(
     let text = decode_base64(text).unwrap_or_else(|_| text.clone());
     let policy = parse(&text)?;
     policy.check_restrictions_apply()?;
-
-    let slashes = templates
-        .allow_slashes
-        .then_some("allow_slashes_in_identity_templates");
-    let wildcards = templates
-        .allow_wildcards
-        .then_some("allow_wildcards_in_identity_templates");
-    for (version, feature) in [
-        (ClusterVersion::V3, policy.v3_feature),
-        (ClusterVersion::V5, slashes.or(wildcards)),
-        (ClusterVersion::V5, policy.v5_feature()),
-    ] {
-        if let Some(feature) = feature {
-            cluster_version::require(view, version, feature).map_err(TokenError::from)?;
-        }
-    }
 
     let record = PolicyRecord {
         name: name.clone(),

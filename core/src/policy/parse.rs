@@ -14,8 +14,7 @@ use super::{PolicyError, PolicyErrorKind as Kind};
 use crate::hcl::{self, Item, Node, NodeKind, Position, Scalar, SyntaxErrorKind, Word};
 use crate::state::TemplateOptions;
 use crate::types::limits::{
-    POLICY_PARAMETERS_MAX, POLICY_PATH_BYTES_MAX, POLICY_PATHS_MAX, POLICY_PATHS_V2_MAX,
-    POLICY_TEXT_BYTES_MAX, POLICY_TEXT_BYTES_V2_MAX,
+    POLICY_PARAMETERS_MAX, POLICY_PATH_BYTES_MAX, POLICY_PATHS_MAX, POLICY_TEXT_BYTES_MAX,
 };
 use crate::types::{PolicyName, Ttl, TtlError, UnixMillis};
 
@@ -37,9 +36,6 @@ pub fn parse(text: &str) -> Result<Policy, PolicyError> {
         templates: TemplateOptions::default(),
         warnings: Vec::new(),
         ignored: Vec::new(),
-        v3_feature: (text.len() > POLICY_TEXT_BYTES_V2_MAX)
-            .then_some("a policy larger than 256 KiB"),
-        names_subscriptions: false,
     };
 
     let json = hcl::is_json(text);
@@ -189,7 +185,6 @@ fn add_rule(
     }
     warnings.extend(rule.grant.subscription_warning().map(str::to_owned));
 
-    policy.names_subscriptions |= items.iter().any(names_subscriptions);
     let location = format!("{}: path {:?}", path.at, path.text);
     policy.warnings.extend(
         warnings
@@ -198,12 +193,6 @@ fn add_rule(
     );
 
     policy.rules.push(rule);
-    if policy.rules.len() > POLICY_PATHS_V2_MAX {
-        policy.v3_feature = Some("a policy with more than 4,096 paths");
-    }
-    if items.iter().any(has_v3_duration) {
-        policy.v3_feature = Some("a wrapping TTL with a decimal point or a unit below seconds");
-    }
 
     Ok(())
 }
@@ -412,28 +401,6 @@ fn ttl(node: &Node) -> Result<Option<Ttl>, PolicyError> {
     };
     let ttl = ttl.map_err(|e| PolicyError::at(node.at, e))?;
     Ok((!ttl.is_zero()).then_some(ttl))
-}
-
-/// Returns whether an item is a wrapping TTL such as `1.5h` or `1000ms`. A node of cluster version
-/// 2 can only read whole numbers of days, hours, minutes and seconds.
-fn has_v3_duration(item: &Item) -> bool {
-    let NodeKind::Text(word) = &item.node.kind else {
-        return false;
-    };
-    let is_v2_syntax = |byte: u8| byte.is_ascii_digit() || b"dhms".contains(&byte);
-    item.key.text.ends_with("_wrapping_ttl")
-        && (!word.text.bytes().all(is_v2_syntax) || word.text.contains("ms"))
-}
-
-/// Returns whether an item has a word that a node of cluster version 4 cannot parse. The rule's
-/// grant does not show that, because `deny` replaces the other capabilities.
-fn names_subscriptions(item: &Item) -> bool {
-    let is_subscribe =
-        |node: &Node| text(node).is_ok_and(|name| name == Capability::Subscribe.as_str());
-    match item.key.text.as_str() {
-        "capabilities" => list(&item.node).is_ok_and(|mut names| names.any(is_subscribe)),
-        key => key == "subscribe_event_types",
-    }
 }
 
 fn text(node: &Node) -> Result<&str, PolicyError> {

@@ -36,10 +36,6 @@ pub struct Policy {
     pub(super) warnings: Vec<(Position, String)>,
     /// The paths in the text on which no rule ever applies.
     pub(super) ignored: Vec<IgnoredPath>,
-    /// A feature of the text that a node of cluster version 2 cannot parse, if there is one.
-    pub(super) v3_feature: Option<&'static str>,
-    /// Whether the text has `subscribe` or `subscribe_event_types`, even where they have no effect.
-    pub(super) names_subscriptions: bool,
 }
 
 impl Policy {
@@ -52,8 +48,6 @@ impl Policy {
             templates: TemplateOptions::default(),
             warnings: Vec::new(),
             ignored: Vec::new(),
-            v3_feature: None,
-            names_subscriptions: false,
         }
     }
 
@@ -115,8 +109,6 @@ impl Policy {
             templates: self.templates,
             warnings: Vec::new(),
             ignored: Vec::new(),
-            v3_feature: None,
-            names_subscriptions: false,
         })
     }
 

@@ -3,17 +3,9 @@
 
 use std::{borrow::Cow, collections::BTreeSet};
 
-use super::{Acl, Capability, Policy, rule::Grant};
+use super::{Acl, Capability, rule::Grant};
 use crate::token::matches_glob;
 use crate::types::is_canonical_path;
-
-impl Policy {
-    /// Returns the feature of the text that a node of cluster version 4 cannot parse, if any.
-    pub fn v5_feature(&self) -> Option<&'static str> {
-        self.names_subscriptions
-            .then_some("a policy with subscribe or subscribe_event_types")
-    }
-}
 
 impl Grant {
     /// Returns the patterns of the event types that the grant allows.

@@ -1,27 +1,15 @@
 //! Limits the number and the stored size of the quotas of one type.
 
 use super::QuotaError;
-use crate::{
-    cluster_version::{self, ClusterVersion},
-    state::{Table, View},
-    types::limits::QUOTAS_BYTES_MAX,
-};
+use crate::{state::Table, types::limits::QUOTAS_BYTES_MAX};
 
 /// Checks that there is room for a quota beside `others` of the type that `noun` names.
-pub(super) fn check_count(
-    view: &View<'_>,
-    noun: &str,
-    others: usize,
-    (v7_max, max): (usize, usize),
-) -> Result<(), QuotaError> {
-    let problem = if others >= max {
-        format!("the limit of {max} {noun} has been reached")
-    } else if others >= v7_max && !cluster_version::is_at_least(view, ClusterVersion::V8) {
-        format!("the limit of {v7_max} {noun} has been reached; more require cluster version 8")
-    } else {
+pub(super) fn check_count(noun: &str, others: usize, max: usize) -> Result<(), QuotaError> {
+    if others < max {
         return Ok(());
-    };
+    }
 
+    let problem = format!("the limit of {max} {noun} has been reached");
     Err(QuotaError::argument("name", problem))
 }
 

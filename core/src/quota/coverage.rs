@@ -5,8 +5,6 @@
 use super::{QuotaPath, path::is_within};
 use crate::{
     barrier::{Barrier, NameChain},
-    cluster_version::{self, ClusterVersion},
-    mount::mount_for_path,
     namespace,
     policy::NameInPath,
     state::{CountedPath, LeaseQuotaRecord, ReadError, TokenLeases, range_of},
@@ -81,11 +79,8 @@ pub(super) struct Coverage<'a> {
 
 impl<'a> Coverage<'a> {
     pub(super) fn new(context: Context<'a>, path: &'a QuotaPath) -> Result<Self, ReadError> {
-        let username = token::username_with_spellings(context, path.normalized())?
-            .filter(|_| cluster_version::is_at_least(context.view, ClusterVersion::V7));
-        let username_segment = username
-            .filter(|_| cluster_version::is_at_least(context.view, ClusterVersion::V8))
-            .and_then(|name| u32::try_from(name.segment).ok());
+        let username = token::username_with_spellings(context, path.normalized())?;
+        let username_segment = username.and_then(|name| u32::try_from(name.segment).ok());
 
         Ok(Self {
             context,
@@ -140,8 +135,7 @@ impl<'a> Coverage<'a> {
     }
 }
 
-/// Returns the chain of the lease IDs that a quota covers. They have a username in lower case,
-/// except that an LDAP name keeps the spelling of its alias before cluster version 7.
+/// Returns the chain of the lease IDs that a quota covers. They have a username in lower case.
 fn covered_chain(context: Context<'_>, path: &QuotaPath) -> Result<NameChain, ReadError> {
     let (tenant, local) = namespace::split(context, path.normalized())?;
     let namespace = tenant.map_or(Namespace::ROOT, |record| record.namespace.clone());
@@ -151,9 +145,7 @@ fn covered_chain(context: Context<'_>, path: &QuotaPath) -> Result<NameChain, Re
 }
 
 fn normalize_name(context: Context<'_>, text: &str) -> Result<String, ReadError> {
-    if let Ok(parsed) = Path::parse(text)
-        && (cluster_version::is_at_least(context.view, ClusterVersion::V7)
-            || mount_for_path(context, &parsed)?.is_some_and(|mount| mount.backend == "userpass"))
+    if Path::parse(text).is_ok()
         && let Some(name) = NameInPath::find(context, text)?
     {
         return Ok(name.normalize(text));

@@ -6,7 +6,6 @@ use super::{
     count::live_count,
     coverage::Coverage,
     initial_scan::{first_key, key_prefixes},
-    namespaces::inheritance,
     rate_limit::{check_name, paginate},
 };
 use crate::{
@@ -16,10 +15,7 @@ use crate::{
         LeaseQuotas, LeaseQuotasRecord, Leases, QuotaScan, ReadError, Row, Txn, View,
     },
     token::{Permit, Plan},
-    types::{
-        Path,
-        limits::{LEASE_QUOTAS_MAX, LEASE_QUOTAS_V7_MAX},
-    },
+    types::{Path, limits::LEASE_QUOTAS_MAX},
 };
 
 /// A lease count quota and its current count.
@@ -102,17 +98,12 @@ pub fn write_lease_count(
             "another lease count quota already has this path",
         ));
     }
-    check_count(
-        view,
-        "lease count quotas",
-        others.count(),
-        (LEASE_QUOTAS_V7_MAX, LEASE_QUOTAS_MAX),
-    )?;
+    check_count("lease count quotas", others.count(), LEASE_QUOTAS_MAX)?;
 
     let requested = action
         .inheritable
         .or(unmoved.map(|quota| quota.inheritable));
-    let inheritable = inheritance(view, &path, requested);
+    let inheritable = requested.unwrap_or(path.is_global());
 
     let existing = record
         .quotas

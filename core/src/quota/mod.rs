@@ -32,7 +32,6 @@ pub use lease_count::{
     read_lease_count, write_lease_count,
 };
 pub(crate) use namespaces::delete_for_namespace;
-pub use namespaces::inheritance_warnings;
 pub use path::QuotaPath;
 pub use rate::{RateDecision, RateRule, RateRules, RateWindow};
 pub use rate_limit::{

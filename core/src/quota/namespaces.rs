@@ -2,35 +2,12 @@
 //! namespace ID. It therefore also applies to a namespace that is created after it.
 
 use super::{
-    QuotaError, QuotaPath,
+    QuotaError,
     lease_count::{delete_counters, load_quotas, store_quotas},
     path::is_within,
     rate_limit::{load_rate_limits, store_rate_limits},
 };
-use crate::{
-    cluster_version::{self, ClusterVersion},
-    random::Random,
-    state::{Txn, View},
-    token::Context,
-};
-
-/// Returns the value of `inheritable` to store.
-pub(super) fn inheritance(view: &View<'_>, path: &QuotaPath, requested: Option<bool>) -> bool {
-    requested
-        .filter(|_| cluster_version::is_at_least(view, ClusterVersion::V8))
-        .unwrap_or(path.is_global())
-}
-
-/// Returns a warning if `inheritable` cannot be stored yet. Earlier releases accepted the field, so it is
-/// not rejected.
-pub fn inheritance_warnings(view: &View<'_>, path: &str, requested: Option<bool>) -> Vec<String> {
-    match (QuotaPath::parse(path), requested) {
-        (Ok(path), Some(value)) if inheritance(view, &path, requested) != value => {
-            vec!["inheritable was ignored, because it requires cluster version 8".to_owned()]
-        }
-        _ => Vec::new(),
-    }
-}
+use crate::{random::Random, state::Txn, token::Context};
 
 /// Deletes the quotas and the exempt paths under the context's namespace, if it is a child of the root. A
 /// deeper one keeps them, because a tenant could otherwise remove them by creating it again.

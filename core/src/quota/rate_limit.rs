@@ -4,7 +4,6 @@ use super::{
     DeleteRateLimit, ListRateLimits, QuotaError, QuotaPath, ReadQuotaConfig, ReadRateLimit,
     WriteQuotaConfig, WriteRateLimit,
     capacity::{check_count, check_size},
-    namespaces::inheritance,
 };
 use crate::{
     random::Random,
@@ -14,7 +13,6 @@ use crate::{
         Path, Ttl, TtlRequest,
         limits::{
             PAGE_ROWS_MAX, RATE_EXEMPT_PATHS_MAX, RATE_INTERVAL_SECONDS_MAX, RATE_LIMITS_MAX,
-            RATE_LIMITS_V7_MAX,
         },
     },
 };
@@ -108,12 +106,7 @@ pub fn write_rate_limit(
             "another rate limit already has this path",
         ));
     }
-    check_count(
-        view,
-        "rate limits",
-        others.count(),
-        (RATE_LIMITS_V7_MAX, RATE_LIMITS_MAX),
-    )?;
+    check_count("rate limits", others.count(), RATE_LIMITS_MAX)?;
 
     let unmoved = record.limits.iter().find(|limit| limit.path.is_same(&path));
     let requested = action
@@ -122,7 +115,7 @@ pub fn write_rate_limit(
 
     let limit = RateLimitRecord {
         name: action.name.clone(),
-        inheritable: inheritance(view, &path, requested),
+        inheritable: requested.unwrap_or(path.is_global()),
         path,
         rate,
         interval,

@@ -32,7 +32,7 @@ pub struct DedupeRecord {
     pub expires: UnixMillis,
     /// Whether the request is still executing and has no response yet.
     pub pending: bool,
-    /// The credential that a pending request is issuing. Stored from cluster version 3 on.
+    /// The credential that a pending request is issuing.
     pub attempt: Option<IssueAttempt>,
 }
 

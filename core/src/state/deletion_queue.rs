@@ -1,5 +1,4 @@
 //! Table `deletion_queue`: the namespaces, and the mounts outside the root, whose deletion has begun.
-//! It requires cluster version 8.
 //!
 //! - Key: the kind, and the ID.
 //! - Value: none.

@@ -1,6 +1,6 @@
 //! Table `kv_deletion`: the kv versions that `delete_version_after` will delete, ordered by time. A
 //! version becomes unreadable at its deletion time without any write. This index exists only so
-//! that watchers can be notified at that time. Requires cluster version 3.
+//! that watchers can be notified at that time.
 //!
 //! - Key: the time, the mount ID, the version, and the hashes of the name's segments. The empty key
 //!   records that versions from before cluster version 3 have not been indexed yet.

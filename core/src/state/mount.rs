@@ -83,7 +83,7 @@ pub struct MountAttributes {
 }
 
 impl MountAttributes {
-    /// Returns `None` for the defaults, so that such a mount has the layout of cluster version 1.
+    /// Returns `None` for the defaults, which are not stored.
     fn to_proto(&self) -> Option<proto::MountAttributes> {
         (*self != Self::default()).then(|| proto::MountAttributes {
             seal_wrap: self.seal_wrap,

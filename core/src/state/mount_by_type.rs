@@ -1,5 +1,5 @@
 //! Table `mount_by_type`: the mounts outside the root namespace, so that a background job reads only
-//! those of its own backends. It requires cluster version 8.
+//! those of its own backends.
 //!
 //! - Key: the keyed hash of the backend type, and the mount ID.
 //! - Value: none.

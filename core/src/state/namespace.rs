@@ -1,4 +1,4 @@
-//! The tables of namespaces. They require cluster version 8.
+//! The tables of namespaces.
 
 use prost::Message;
 use tenure_proto::state as proto;

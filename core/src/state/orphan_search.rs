@@ -3,7 +3,7 @@
 //!
 //! - Key: fixed.
 //! - Value (plaintext): an [`OrphanSearch`], which has only IDs and keyed hashes.
-//! - Lifetime: from the first search at cluster version 8. The next search replaces it.
+//! - Lifetime: from the first search. The next search replaces it.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,5 @@
 //! Table `secret_event`: events that tell watchers about changes to secrets, one row per
 //! transaction that emits any. Events name a secret and its versions, and never hold a value.
-//! Requires cluster version 3.
 //!
 //! - Key: the transaction's revision, as in table `event`.
 //! - Value (encrypted): a list of [`SecretEvent`].

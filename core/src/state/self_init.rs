@@ -1,5 +1,4 @@
-//! Table `self_init`: marks a cluster that initialized itself and is not configured yet. Written
-//! only at cluster version 5 or later.
+//! Table `self_init`: marks a cluster that initialized itself and is not configured yet.
 //!
 //! - Key: fixed.
 //! - Value (encrypted): [`PendingSelfInit`].

@@ -72,8 +72,8 @@ pub trait Store: Send + Sync {
     }
 
     /// Returns the cluster version of this state. The default implementation, meant for stores that
-    /// hold only a few rows, returns version 1, which enables no version-gated features.
+    /// hold only a few rows, returns the minimum, which enables no version-gated features.
     fn cluster_version(&self) -> u32 {
-        ClusterVersion::V1.get()
+        ClusterVersion::MINIMUM.get()
     }
 }

@@ -199,9 +199,9 @@ impl Txn {
         &self.events
     }
 
-    /// Emits an event to watchers of secrets. Use
-    /// [`record_secret_event`](crate::event::record_secret_event), which checks the cluster version.
-    pub(crate) fn emit_secret_event(&mut self, event: SecretEvent) {
+    /// Emits an event to watchers of secrets. It reads nothing, so it causes no conflicts between
+    /// writes.
+    pub fn emit_secret_event(&mut self, event: SecretEvent) {
         self.secret_events.push(event);
     }
 

@@ -14,7 +14,6 @@ use super::{
 };
 use crate::{
     barrier::{BATCH_OVERHEAD_BYTES, TokenHash},
-    cluster_version::{self, ClusterVersion},
     random::Random,
     state::{
         BatchOwner, TokenRecord, decode_entity, decode_meta, decode_parent, decode_role,
@@ -28,8 +27,8 @@ use crate::{
 
 /// Format version of a batch token's contents.
 const FORMAT: u32 = 1;
-/// Format version outside the root namespace. Releases without namespaces reject it. In [`FORMAT`],
-/// they ignore the namespace, and give the token the root's policies.
+/// Format version outside the root namespace. Tokens from cluster version 8 have [`FORMAT`] there too,
+/// and stay valid.
 const NAMESPACED_FORMAT: u32 = 2;
 /// Format version of a confined token, in any namespace. Earlier releases reject it. They would
 /// ignore a new field, and give the token its entity's policies.
@@ -45,8 +44,7 @@ pub(super) fn seal(
     created_revision: u64,
     random: &mut dyn Random,
 ) -> Result<TokenId, TokenError> {
-    let version = cluster_version::current(context.view);
-    let plain = Zeroizing::new(encode(record, created_revision, version).encode_to_vec());
+    let plain = Zeroizing::new(encode(record, created_revision).encode_to_vec());
     let too_large = || {
         TokenError::argument(
             "type",
@@ -174,14 +172,10 @@ pub(super) fn validate(
         .transpose()
 }
 
-fn encode(
-    record: &TokenRecord,
-    created_revision: u64,
-    version: ClusterVersion,
-) -> proto::BatchToken {
+fn encode(record: &TokenRecord, created_revision: u64) -> proto::BatchToken {
     let format = if record.confined {
         CONFINED_FORMAT
-    } else if record.namespace.is_root() || version < ClusterVersion::V9 {
+    } else if record.namespace.is_root() {
         FORMAT
     } else {
         NAMESPACED_FORMAT
@@ -283,7 +277,7 @@ mod tests {
             creators: Vec::new(),
             confined: false,
         };
-        let plain = encode(&record, 5, ClusterVersion::V9).encode_to_vec();
+        let plain = encode(&record, 5).encode_to_vec();
         let expected_hex = format!(
             "08011220{}1a01612201702a016e32060a016b1201763802400348045201725a0a31302e302e302e302f386005",
             "01".repeat(32)
@@ -294,7 +288,7 @@ mod tests {
             entity: EntityId::from_slice(&[6; 16]),
             ..record
         };
-        let plain = encode(&with_entity, 5, ClusterVersion::V9).encode_to_vec();
+        let plain = encode(&with_entity, 5).encode_to_vec();
         let expected_hex = format!("{expected_hex}6a10{}", "06".repeat(16));
         assert_eq!(hex::encode(&plain), expected_hex);
         assert_eq!(decode(&plain), Some((with_entity.clone(), 5)));
@@ -307,12 +301,16 @@ mod tests {
             namespace: Namespace::from_proto(Some(&stored)).unwrap(),
             ..with_entity
         };
-        let plain = encode(&in_tenant, 5, ClusterVersion::V8).encode_to_vec();
+        let first_format = proto::BatchToken {
+            format: FORMAT,
+            ..encode(&in_tenant, 5)
+        };
+        let plain = first_format.encode_to_vec();
         let expected_hex = format!("{expected_hex}72160a10{}1202612f", "07".repeat(16));
         assert_eq!(hex::encode(&plain), expected_hex);
         assert_eq!(decode(&plain), Some((in_tenant.clone(), 5)));
 
-        let token = encode(&in_tenant, 5, ClusterVersion::V9);
+        let token = encode(&in_tenant, 5);
         let plain = token.encode_to_vec();
         assert_eq!(
             hex::encode(&plain),
@@ -324,7 +322,7 @@ mod tests {
             confined: true,
             ..in_tenant
         };
-        let plain = encode(&confined, 5, ClusterVersion::V10).encode_to_vec();
+        let plain = encode(&confined, 5).encode_to_vec();
         assert_eq!(
             hex::encode(&plain),
             expected_hex.replacen("0801", "0803", 1)

@@ -26,7 +26,6 @@ use super::{
 };
 use crate::{
     barrier::TokenHash,
-    cluster_version,
     identity::ResolvedEntity,
     namespace, policy, quota,
     random::Random,
@@ -203,7 +202,7 @@ pub fn create(
         entity: entity.as_ref().map(|entity| entity.record().id),
         confined,
         login: None,
-        creators: creators(context, parent, entity.as_ref()),
+        creators: creators(parent, entity.as_ref()),
     };
 
     let issued = plan_token(context, request.id, record, entity, warnings, random)?;
@@ -427,7 +426,6 @@ pub(crate) fn plan_token(
     if record.policies.len() > POLICIES_MAX {
         return Err(TokenError::argument("policies", PolicySetError::TooMany));
     }
-    cluster_version::require_for_policies(context.view, record.policies.len())?;
 
     if record.accessor.is_none() {
         return plan_batch(context, record, entity, warnings, random);

@@ -17,7 +17,6 @@ use super::{
     target::{check_descendant, is_listable},
 };
 use crate::{
-    cluster_version::{self, ClusterVersion},
     identity::{self, EntityLookup, GroupLookup},
     namespace,
     random::Random,
@@ -91,14 +90,9 @@ impl<'a> EntityRevocation<'a> {
     /// descendant namespace.
     ///
     /// # Errors
-    /// No entity matches, the alias belongs to several, or the cluster version is too low.
+    /// No entity matches, or the alias belongs to several.
     pub fn new(permit: &Permit<'a, RevokeEntity>, entity: &str) -> Result<Self, TokenError> {
         let context = permit.context;
-        cluster_version::require(
-            context.view,
-            ClusterVersion::V7,
-            "revoking an entity's tokens",
-        )?;
         identity::check_name(FIELD, entity)?;
 
         // The entity must not be able to delay its revocation, by logging in or creating orphans.
@@ -252,11 +246,6 @@ pub(crate) fn revoke_entity(
     entity: &EntityRecord,
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
-    // Without tombstones, the tokens are only rejected because their entity is missing.
-    if !cluster_version::is_at_least(context.view, ClusterVersion::V7) {
-        return Ok(());
-    }
-
     // The logins of other entities must not delay the deletion.
     let view = context.view.fork();
     let related = RelatedEntities::find(
@@ -377,8 +366,7 @@ fn may_predate_version_8(context: Context<'_>) -> Result<bool, TokenError> {
         Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
     });
 
-    Ok(first_release.is_none_or(|release| release < (0, 6))
-        || !cluster_version::is_at_least(context.view, ClusterVersion::V8))
+    Ok(first_release.is_none_or(|release| release < (0, 6)))
 }
 
 fn find(

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use super::{Context, TokenEntry, TokenError, TokenInfo, entry::find_by_hash};
 use crate::{
-    cluster_version::{self, ClusterVersion},
     identity::ResolvedEntity,
     state::{OrphansByCreator, range_of},
     types::{
@@ -15,17 +14,12 @@ use crate::{
 };
 
 /// Returns the creators of a token that `caller` creates for `entity`.
-pub(super) fn creators(
-    context: Context<'_>,
-    caller: &TokenEntry,
-    entity: Option<&ResolvedEntity>,
-) -> Vec<EntityId> {
+pub(super) fn creators(caller: &TokenEntry, entity: Option<&ResolvedEntity>) -> Vec<EntityId> {
     let mut creators = caller.record.creators.clone();
 
     if let Some(id) = caller.entity.as_ref().map(|own| own.record().id)
         && entity.is_none_or(|entity| entity.record().id != id)
         && !creators.contains(&id)
-        && cluster_version::is_at_least(context.view, ClusterVersion::V7)
     {
         // Keep the oldest, so that a long chain cannot hide its origin.
         creators.truncate(TOKEN_CREATORS_MAX - 1);

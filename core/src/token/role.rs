@@ -10,7 +10,6 @@ use super::{
 };
 use crate::{
     barrier::{Barrier, NameHash},
-    cluster_version::{self, ClusterVersion},
     identity,
     policy::Operation,
     random::Random,
@@ -137,10 +136,6 @@ pub fn write_role(
     let role = apply_change(before.unwrap_or_else(|| TokenRoleRecord::new(name)), change);
 
     validate_role(&role)?;
-    cluster_version::require_for_cidrs(view, role.bound_cidrs.items().len())?;
-    if !role.allowed_entity_aliases.is_empty() {
-        cluster_version::require(view, ClusterVersion::V4, ALLOWED_ALIASES)?;
-    }
 
     let mut txn = Txn::default();
     match found {

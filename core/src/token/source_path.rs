@@ -7,7 +7,6 @@ use super::{
     stored_spellings::{batch_lease_spellings, token_spellings},
 };
 use crate::{
-    cluster_version::{self, ClusterVersion},
     identity::{self, EntityLookup},
     mount::mount_for_path,
     policy::{NameInPath, has_capitals},
@@ -17,8 +16,8 @@ use crate::{
 
 const LOGIN: &str = "/login/";
 
-/// Returns the path under which a login's token is recorded. Before cluster version 7, nodes look
-/// for it under the spelling of its alias, and so does a quota from that time.
+/// Returns the path under which a login's token is recorded. A quota from before cluster version 7
+/// counts it only under the spelling of its alias.
 pub(super) fn for_login(
     context: Context<'_>,
     path: &str,
@@ -27,9 +26,7 @@ pub(super) fn for_login(
     let path = with_alias_spelling(path, alias);
 
     let normalized = normalize_source_path(context, &path)?;
-    let keeps_spelling = normalized == path
-        || !cluster_version::is_at_least(context.view, ClusterVersion::V7)
-        || has_quota(context, &path)?;
+    let keeps_spelling = normalized == path || has_quota(context, &path)?;
 
     Ok(if keeps_spelling { path } else { normalized })
 }
@@ -98,8 +95,8 @@ pub(super) fn is_revoked_in_lower_case(
 }
 
 /// Returns the distinct spellings under which the tokens of a prefix can be recorded: as given, in
-/// lower case, and as stored records have it. The alias's spelling is included for nodes of earlier
-/// releases, which match a batch token's path exactly.
+/// lower case, and as stored records have it. The alias's spelling is included, because logins
+/// were recorded under it before cluster version 7.
 pub(crate) fn source_path_spellings(
     context: Context<'_>,
     prefix: &Path,

@@ -12,7 +12,6 @@ use std::{
 use super::{Context, source_path::username_with_spellings};
 use crate::{
     barrier::NameChain,
-    cluster_version::{self, ClusterVersion},
     policy::has_capitals,
     state::{
         BatchLeases, LeaseQuotas, Leases, ReadError, Row, SharedTable, TokenLeases, Tokens, View,
@@ -43,9 +42,7 @@ pub(crate) fn cached_token_spellings(
         return Ok(BTreeSet::new());
     };
     let view = context.view.fork();
-    if !cluster_version::is_at_least(&view, ClusterVersion::V7)
-        || !view.is_committed(view.revision())
-    {
+    if !view.is_committed(view.revision()) {
         return token_spellings(context, prefix);
     }
 
@@ -73,8 +70,8 @@ pub(crate) fn cached_token_spellings(
     Ok(spellings)
 }
 
-/// Finds the names under the path `logins`. From cluster version 7 on, a new token has capitals only
-/// if a quota has them, so the result depends only on the quotas.
+/// Finds the names under the path `logins`. A new token has capitals only if a quota has them, so the
+/// result depends only on the quotas.
 fn capitalized_names(view: &View<'_>, logins: &str) -> Result<CapitalizedNames, ReadError> {
     let quotas = view
         .get::<LeaseQuotas>(&())?

@@ -30,8 +30,6 @@ pub const TOKEN_USES_MAX: u32 = i32::MAX as u32;
 
 /// Maximum number of CIDR blocks on a token or role.
 pub const BOUND_CIDRS_MAX: usize = 1_024;
-/// Maximum number of CIDR blocks that a node of cluster version 2 can read.
-pub const BOUND_CIDRS_V2_MAX: usize = 64;
 /// Maximum length of a CIDR string.
 pub const CIDR_TEXT_BYTES_MAX: usize = 64;
 /// Maximum number of token roles in a cluster.
@@ -59,16 +57,10 @@ pub const TOKEN_CREATORS_MAX: usize = 8;
 pub const POLICY_NAME_BYTES_MAX: usize = 256;
 /// Maximum number of policies of a token, a login role, an entity or a group.
 pub const POLICIES_MAX: usize = 2_048;
-/// Maximum number of policies in one list that a node of cluster version 6 can read.
-pub const POLICIES_V6_MAX: usize = 256;
 /// Maximum size of a policy's HCL or JSON text.
 pub const POLICY_TEXT_BYTES_MAX: usize = 1 << 20;
-/// Maximum size of a policy that a node of cluster version 2 can read.
-pub const POLICY_TEXT_BYTES_V2_MAX: usize = 256 << 10;
 /// Maximum number of paths in a policy.
 pub const POLICY_PATHS_MAX: usize = 20_000;
-/// Maximum number of paths in a policy that a node of cluster version 2 can read.
-pub const POLICY_PATHS_V2_MAX: usize = 4096;
 /// Maximum length of a path in a policy, including wildcards and templates. It can name any logical
 /// path.
 pub const POLICY_PATH_BYTES_MAX: usize = LOGICAL_PATH_BYTES_MAX;
@@ -127,7 +119,7 @@ pub const EXPLAINED_PATHS_MAX: usize = 256;
 pub const ACL_SHADOW_CHECKS_MAX: usize = 32;
 /// Maximum memory of the cached spellings of usernames.
 pub const SPELLING_CACHE_BYTES_MAX: usize = 16 << 20;
-/// Maximum age of those spellings. A login in flight during the raise to cluster version 7 can add one.
+/// Maximum age of those spellings. A login that was in flight while old data was raised can add one.
 pub const SPELLING_CACHE_AGE_MS_MAX: u64 = 60_000;
 /// Maximum memory of the cached entities.
 pub const ENTITY_CACHE_BYTES_MAX: usize = 16 << 20;
@@ -241,16 +233,12 @@ pub const CUBBYHOLE_BYTES_MAX: usize = SECRET_DATA_BYTES_MAX;
 
 /// Maximum number of rate limits. They form one record, which every node keeps in memory.
 pub const RATE_LIMITS_MAX: usize = 8192;
-/// The same limit before cluster version 8.
-pub const RATE_LIMITS_V7_MAX: usize = 256;
 /// Maximum interval and block duration of a rate limit. Per-client state is kept this long.
 pub const RATE_INTERVAL_SECONDS_MAX: u64 = 24 * 3600;
 /// Maximum number of paths that are exempt from rate limits.
 pub const RATE_EXEMPT_PATHS_MAX: usize = 64;
 /// Maximum number of lease count quotas. They form one record, which every grant reads.
 pub const LEASE_QUOTAS_MAX: usize = 8192;
-/// The same limit before cluster version 8.
-pub const LEASE_QUOTAS_V7_MAX: usize = 64;
 /// Maximum stored size of all quotas of one type. Deleting a namespace rewrites both records and deletes
 /// counters, which must fit in one transaction.
 pub const QUOTAS_BYTES_MAX: usize = 640 << 10;

@@ -200,7 +200,7 @@ impl Namespace {
         std::iter::successors(Some(self.clone()), Self::parent)
     }
 
-    /// Returns the stored form. The root has none, so its records have the layout of earlier releases.
+    /// Returns the stored form. The root has none, so its records have no namespace field.
     pub(crate) fn to_proto(&self) -> Option<proto::NamespaceRef> {
         self.0.as_ref().map(|tenant| proto::NamespaceRef {
             ids: tenant.chain.as_bytes().to_vec(),

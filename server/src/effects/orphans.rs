@@ -7,8 +7,7 @@
 //! and using its own users.
 //!
 //! A cluster that is recovered from this one has the same ID, so its users look like orphans here.
-//! Each connection is therefore searched only once, which an [`OrphanSearch`] records. Below cluster
-//! version 8, that record is only in memory, and each activation searches again.
+//! Each connection is therefore searched only once, which an [`OrphanSearch`] records.
 
 mod selection;
 
@@ -20,7 +19,7 @@ use tenure_core::{
         ConnectionKey, ExpirationHolds, OrphanSearch, OrphanSearches, RestoreMarks, Txn, View,
     },
     token::Context,
-    types::{ClusterVersion, UnixMillis},
+    types::UnixMillis,
 };
 use tenure_edge::listen::Applied;
 use tokio::time::{Instant, sleep};
@@ -38,7 +37,7 @@ use crate::{
 /// The timeout for one state read, commit or database query.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How often the task checks whether expiration was resumed, or the cluster version raised.
+/// How often the task checks whether expiration was resumed, or repeats a failed commit.
 const POLL_INTERVAL: Duration = Duration::from_millis(ORPHANS_RETRY_MS_MIN);
 
 /// Problem kind: the search has failed on a connection.
@@ -219,19 +218,8 @@ impl SearchTask {
         Ok(servers)
     }
 
-    /// Stores the progress if it has changed and the cluster version allows it. Returns whether the
-    /// stored record is now current.
+    /// Stores the progress if it has changed. Returns whether the stored record is now current.
     async fn store(&self, search: &OrphanSearch) -> bool {
-        // The cluster version never decreases, so the transaction need not check it again.
-        let version = self
-            .state
-            .node
-            .view()
-            .map_or(0, |view| view.cluster_version());
-        if version < ClusterVersion::V8.get() {
-            return false;
-        }
-
         let deadline = Instant::now() + STEP_TIMEOUT;
         let committed = self.state.commit(deadline, |Context { view, .. }| {
             check_not_restored_again(view, search)?;

@@ -20,8 +20,7 @@ impl RecoveryPointCheck {
         metrics.register(|registry| {
             registry.register(
                 "raft_recovery_point_age_seconds",
-                "How far back a recovery from this non-voter could lose writes; 0 on a voter, and \
-                 below cluster version 7",
+                "How far back a recovery from this non-voter could lose writes; 0 on a voter",
                 age.clone(),
             );
         });

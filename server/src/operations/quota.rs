@@ -54,13 +54,10 @@ impl Call for v1::WriteRateLimitRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = quota::write_rate_limit(permit, &mut SystemRandom)?;
-        let action = permit.action();
-        let warnings =
-            quota::inheritance_warnings(permit.context().view, &action.path, action.inheritable);
 
         Ok(Planned::new(
             plan.txn,
-            v1::WriteRateLimitResponse { warnings },
+            v1::WriteRateLimitResponse::default(),
         ))
     }
 }
@@ -215,15 +212,12 @@ impl Call for v1::WriteLeaseCountRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = quota::write_lease_count(permit, &mut SystemRandom)?;
-        let action = permit.action();
-        let warnings =
-            quota::inheritance_warnings(permit.context().view, &action.path, action.inheritable);
 
         Ok(Planned::new(
             plan.txn,
             v1::WriteLeaseCountResponse {
                 counting: plan.response,
-                warnings,
+                warnings: Vec::new(),
             },
         ))
     }

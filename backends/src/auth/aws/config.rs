@@ -1,10 +1,6 @@
 //! The AWS client configuration, used to verify logins and to resolve ARNs.
 
-use tenure_core::{
-    cluster_version::is_at_least,
-    request_error::RequestError,
-    types::{ClusterVersion, Secret},
-};
+use tenure_core::{request_error::RequestError, types::Secret};
 
 use crate::{
     Comparison, Content,
@@ -35,7 +31,7 @@ record! {
         secret_key: String = Text.secret().write_only();
         /// Stored without effect: EC2 is never called.
         #[prost(string, tag = 9)]
-        endpoint: String = Text.holds(Content::Url).since(ClusterVersion::V3), drop_if_too_new();
+        endpoint: String = Text.holds(Content::Url);
         /// Custom IAM endpoint. Defaults to the AWS endpoint.
         #[prost(string, tag = 3)]
         iam_endpoint: String = Text.holds(Content::Url), parse(parse_endpoint);
@@ -122,12 +118,6 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         secret,
     )?;
 
-    // Nodes before version 3 expect header names in lower case.
-    if !is_at_least(request.context.view, ClusterVersion::V3) {
-        for name in &mut client.allowed_headers {
-            name.make_ascii_lowercase();
-        }
-    }
     request.put("", &client)?;
 
     let endpoints = [fields.iam_endpoint, fields.sts_endpoint];

@@ -1,7 +1,7 @@
 //! `config/sts/{account_id}`: the IAM roles that Tenure assumes to look up principals in other AWS
 //! accounts.
 
-use tenure_core::{request_error::RequestError, types::ClusterVersion};
+use tenure_core::request_error::RequestError;
 
 use super::principal::Principal;
 use crate::{
@@ -21,10 +21,10 @@ record! {
         /// ARN of an IAM role in the account. It must trust the credentials in config/client, and
         /// allow iam:GetUser and iam:GetRole.
         #[prost(string, tag = 1)]
-        pub arn: String = Text.named("sts_role").since(ClusterVersion::V3);
+        pub arn: String = Text.named("sts_role");
         /// External ID to pass when assuming the role.
         #[prost(string, tag = 2)]
-        pub external_id: String = Text.since(ClusterVersion::V3);
+        pub external_id: String = Text;
     }
 }
 

@@ -4,7 +4,7 @@
 use std::{cell::RefCell, rc::Rc};
 
 use ::base64::{Engine, engine::general_purpose::STANDARD};
-use tenure_core::types::{ClusterVersion, Secret};
+use tenure_core::types::Secret;
 
 mod accounts;
 

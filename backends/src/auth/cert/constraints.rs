@@ -3,13 +3,7 @@
 use tenure_core::{request_error::RequestError, token::matches_glob};
 
 use super::certificate::{Certificate, ORGANIZATION, ORGANIZATIONAL_UNIT, extension_text};
-use crate::{
-    Comparison,
-    declare::record,
-    fields::Field,
-    request::Request,
-    x509::{asn1, rollback},
-};
+use crate::{Comparison, declare::record, fields::Field, request::Request, x509::asn1};
 
 record! {
     /// A role's constraints, as lists of patterns.
@@ -47,15 +41,14 @@ record! {
 }
 
 impl Constraints {
-    fn check(&self, request: &Request<'_>) -> Result<(), RequestError> {
-        let field = Self::FIELD.required_extensions;
-        for text in &self.required_extensions {
+    fn check(&self, _: &Request<'_>) -> Result<(), RequestError> {
+        let is_valid = |text: &String| RequiredExtension::parse(text).is_some();
+        if !self.required_extensions.iter().all(is_valid) {
             let problem = "each entry must be <oid>:<pattern> or hex:<oid>:<pattern>";
-            let entry = RequiredExtension::parse(text)
-                .ok_or_else(|| RequestError::argument(field.name, problem))?;
-            if request.is_given(&field) {
-                rollback::check_oid(request, entry.oid)?;
-            }
+            return Err(RequestError::argument(
+                Self::FIELD.required_extensions.name,
+                problem,
+            ));
         }
         Ok(())
     }

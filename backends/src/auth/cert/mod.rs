@@ -17,8 +17,6 @@ mod role;
 #[cfg(test)]
 mod tests;
 
-use tenure_core::cluster_version::ClusterVersion;
-
 use crate::{
     CaseInsensitive,
     auth::token_fields,
@@ -63,8 +61,7 @@ pub static BACKEND: Backend = Backend::new(
     renew: login::renew,
 })
 .with_restore(crl::correct_restore)
-.with_periodic(crl::refresh)
-.since(ClusterVersion::V4);
+.with_periodic(crl::refresh);
 
 const CONFIGURATION: Configuration = Configuration {
     resources: &[

@@ -18,7 +18,6 @@ use crate::{
     records::Record,
     request::{Request, Scope},
     x509::pem,
-    x509::rollback,
 };
 
 record! {
@@ -67,7 +66,7 @@ impl Role {
         Bundle::decode(&self.certificate).unwrap_or_default()
     }
 
-    fn check(&self, request: &Request<'_>) -> Result<(), RequestError> {
+    fn check(&self, _: &Request<'_>) -> Result<(), RequestError> {
         check_certificates(&Self::FIELD.certificate, &self.certificate)?;
         if self
             .trusted()
@@ -97,25 +96,7 @@ impl Role {
             ));
         }
 
-        self.check_rollback(request)
-    }
-
-    /// Rejects the request's values that the cluster version does not allow yet.
-    fn check_rollback(&self, request: &Request<'_>) -> Result<(), RequestError> {
-        for (field, text) in [
-            (Self::FIELD.certificate, &self.certificate),
-            (
-                OcspSettings::FIELD.ca_certificates,
-                &self.ocsp.ca_certificates,
-            ),
-        ] {
-            if request.is_given(&field) {
-                rollback::check_bundle(request, text)?;
-            }
-        }
-        let is_given = request.is_given(&Self::FIELD.allowed_metadata_extensions);
-        let mut oids = self.allowed_metadata_extensions.iter().filter(|_| is_given);
-        oids.try_for_each(|oid| rollback::check_oid(request, oid))
+        Ok(())
     }
 }
 

@@ -14,7 +14,6 @@ use crate::{
     https_server,
     records::Record,
     request::Request,
-    x509::pinning,
 };
 
 const GITHUB: &str = "https://api.github.com";
@@ -77,9 +76,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut config = request.get("")?.unwrap_or_else(Config::with_defaults);
     let organization = config.organization.clone();
     let base_url = config.base_url.clone();
-    let old_ca = config.ca_cert.clone();
     config.update(request)?;
-    pinning::check(request, &config.ca_cert, &old_ca)?;
 
     let is_name = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
     if config.organization.is_empty() || !config.organization.chars().all(is_name) {

@@ -105,11 +105,7 @@ pub(super) fn read<M: PolicyMapping>(request: &mut Request<'_>) -> Result<Reply,
 pub(super) fn write<M: PolicyMapping>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let policies = Policies {
         key: request.segment("name").to_owned(),
-        names: check_login_policies(
-            request,
-            &VALUE,
-            request.string_list(&VALUE)?.unwrap_or_default(),
-        )?,
+        names: check_login_policies(&VALUE, request.string_list(&VALUE)?.unwrap_or_default())?,
     };
     request.put(&name(request), &M::with(policies))?;
     Ok(Reply::default())

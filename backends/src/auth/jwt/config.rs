@@ -1,7 +1,7 @@
 //! The configuration: where the verification keys come from, and the OIDC client's settings.
 
 use serde_json::{Map, Value, json};
-use tenure_core::{random, request_error::RequestError, types::ClusterVersion};
+use tenure_core::{random, request_error::RequestError};
 use tenure_url::HttpUrl;
 
 use super::{
@@ -22,7 +22,6 @@ use crate::{
     secret_bytes::SecretBytes,
     setting::{Parsed, Setting, trimmed},
     unsupported::Unsupported,
-    x509::{pinning, rollback},
 };
 
 const CODE: &str = "code";
@@ -113,15 +112,14 @@ record! {
         /// Settings for fetching groups from the provider's API, which is "azure" or "gsuite" in
         /// the member provider.
         #[prost(message, required, tag = 16)]
-        pub provider_config: ProviderConfig = Object.secret().since(ClusterVersion::V5), readable();
+        pub provider_config: ProviderConfig = Object.secret(), readable();
         /// JSON key of a Google service account, as an alternative to the same member of
         /// provider_config.
         #[prost(message, required, tag = 17)]
         pub google_key: SecretBytes = Text.named("gsuite_service_account")
             .multiline()
             .secret()
-            .write_only()
-            .since(ClusterVersion::V5),
+            .write_only(),
             parse(|request, field| parse_key(request, field, &Config::FIELD.provider_config));
     }
     inputs {
@@ -156,15 +154,6 @@ impl Record for Config {
 }
 
 impl Config {
-    /// Returns the CA certificates of each server.
-    fn ca_settings(&self) -> impl Iterator<Item = &str> {
-        self.jwks_pairs
-            .iter()
-            .chain([&self.jwks])
-            .map(|one| one.ca_pem.as_str())
-            .chain([self.discovery_ca_pem.as_str()])
-    }
-
     /// Returns the configuration that a login needs.
     pub fn load(request: &Request<'_>) -> Result<Self, RequestError> {
         request.get::<Self>("")?.ok_or(NOT_CONFIGURED)
@@ -400,16 +389,6 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let previous = request.get("")?.unwrap_or_else(Config::with_defaults);
     config.namespace_in_state = previous.namespace_in_state;
     config.update(request)?;
-
-    for pem in config.ca_settings() {
-        let stored = previous.ca_settings().find(|stored| *stored == pem);
-        pinning::check(request, pem, stored.unwrap_or_default())?;
-    }
-
-    config
-        .public_keys
-        .iter()
-        .try_for_each(|key| rollback::check_bundle(request, key))?;
 
     let mut warnings = Vec::new();
     for (field, url) in config.urls() {

@@ -13,8 +13,6 @@ mod role;
 #[cfg(test)]
 mod tests;
 
-use tenure_core::types::ClusterVersion;
-
 use crate::{
     CaseInsensitive,
     backend::{
@@ -67,7 +65,6 @@ const fn backend(name: &'static str, help: &'static str) -> Backend {
         renew: login::renew,
     })
     .with_periodic(oidc::delete_expired)
-    .since(ClusterVersion::V4)
 }
 
 const CONFIGURATION: Configuration = Configuration {

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use tenure_core::{
     request_error::RequestError,
     state::{BackendRows, ReadError, Table},
-    types::{ClusterVersion, Meta},
+    types::Meta,
 };
 
 use super::claims::items;
@@ -114,12 +114,11 @@ record! {
         #[prost(bool, tag = 18)]
         pub uses_device_flow: bool = Choice(&["client", "device"])
             .named("callback_mode")
-            .default(r#""client""#)
-            .since(ClusterVersion::V5),
+            .default(r#""client""#),
             parse(unless_empty);
         /// Seconds between the polls of a device login, up to 300. If 0, the provider decides.
         #[prost(uint64, tag = 19)]
-        pub poll_interval: u64 = Number.since(ClusterVersion::V5), drop_if_too_new(), omit_if_empty();
+        pub poll_interval: u64 = Number, omit_if_empty();
     }
     inputs {
         /// Deprecated name of token_num_uses.

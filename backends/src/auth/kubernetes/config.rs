@@ -1,16 +1,11 @@
 //! The Kubernetes auth configuration, which determines how tokens are verified.
 
 use serde_json::json;
-use tenure_core::{
-    cluster_version::{self, is_at_least},
-    request_error::RequestError,
-    types::ClusterVersion,
-};
+use tenure_core::request_error::RequestError;
 
 use super::{claims::Claims, signature};
 use crate::{
     Comparison, Content, NodeResource,
-    auth::jws::PublicKey,
     backend::Reply,
     declare::{Declared, record},
     errors::{LOGIN_DENIED, NOT_FOUND},
@@ -20,7 +15,6 @@ use crate::{
     limits::KUBERNETES_KEYS_MAX,
     records::Record,
     request::Request,
-    x509::{pinning, rollback},
 };
 
 /// The issuer of legacy Secret-based tokens.
@@ -65,8 +59,7 @@ record! {
         pub disable_local_ca_jwt: bool = Bool;
     }
     internal {
-        /// `kubernetes_host` as it was written, if that differs from `host`. Since cluster version
-        /// 3.
+        /// `kubernetes_host` as it was written, if that differs from `host`.
         #[prost(string, optional, tag = 8)]
         written_host: Option<String>;
     }
@@ -143,25 +136,6 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut config = Config::with_defaults();
     config.update(request)?;
 
-    let previous = request.get::<Config>("")?.unwrap_or_default();
-    pinning::check(request, &config.ca_certificates, &previous.ca_certificates)?;
-
-    config
-        .keys
-        .iter()
-        .try_for_each(|key| rollback::check_pem(request, key))?;
-
-    // Nodes before version 5 skip these keys, and so would deny the logins that others allow.
-    let is_new_type = |key: PublicKey| !key.is_for_any(&["RS256", "ES256", "ES384"]);
-    let keys = signature::pem_blocks(&config.keys);
-    if keys
-        .filter_map(signature::parse_public_key)
-        .any(is_new_type)
-    {
-        let feature = "a P-521 or Ed25519 key in pem_keys";
-        cluster_version::require(request.context.view, ClusterVersion::V5, feature)?;
-    }
-
     let written_host = std::mem::take(&mut config.host);
     if !written_host.is_empty() {
         config.host = https_server::url(&Config::FIELD.host, &written_host)?;
@@ -169,7 +143,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         let problem = "is required unless pem_keys is set";
         return Err(RequestError::argument(Config::FIELD.host.name, problem));
     }
-    if written_host != config.host && is_at_least(request.context.view, ClusterVersion::V3) {
+    if written_host != config.host {
         config.written_host = Some(written_host);
     }
 

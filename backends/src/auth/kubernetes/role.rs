@@ -1,6 +1,6 @@
 //! Kubernetes auth roles: the service accounts that may log in, and their token settings.
 
-use tenure_core::{request_error::RequestError, token::matches_glob, types::ClusterVersion};
+use tenure_core::{request_error::RequestError, token::matches_glob};
 
 use super::config::Config;
 use crate::{
@@ -30,7 +30,7 @@ record! {
         /// matchExpressions. The labels are read at each login and renewal.
         #[prost(string, tag = 6)]
         pub namespace_selector: String = Text.named("bound_service_account_namespace_selector")
-            .multiline().grants().restricts().since(ClusterVersion::V7), check(check_selector);
+            .multiline().grants().restricts(), check(check_selector);
         /// Audience that service account tokens must have. If empty, any audience is accepted.
         #[prost(string, tag = 3)]
         pub audience: String = Text.restricts(), omit_if_empty();

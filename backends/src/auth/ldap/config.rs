@@ -1,6 +1,6 @@
 //! The LDAP auth configuration and its validation.
 
-use tenure_core::{cluster_version, request_error::RequestError, types::ClusterVersion};
+use tenure_core::request_error::RequestError;
 
 use crate::{
     Comparison, Content,
@@ -10,7 +10,7 @@ use crate::{
     fields::Field,
     ldap::{
         dn,
-        filter::{FilterTemplate, USER_ATTRIBUTE, USER_DN, USERNAME, has_bare_negation},
+        filter::{FilterTemplate, USER_ATTRIBUTE, USER_DN, USERNAME},
         url::LdapUrl,
     },
     limits::LDAP_URLS_MAX,
@@ -18,7 +18,6 @@ use crate::{
     request::{Request, Scope},
     secret_bytes::SecretBytes,
     x509::pem::check_certificates,
-    x509::pinning,
 };
 
 /// The values of `dereference_aliases`, in the order of their numbers in the protocol.
@@ -244,10 +243,6 @@ impl Config {
     fn check(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
         self.user_filter()?;
         self.group_filter()?;
-        if has_bare_negation(&self.userfilter) || has_bare_negation(&self.groupfilter) {
-            let feature = "a filter with (!a=b) instead of (!(a=b))";
-            cluster_version::require(request.context.view, ClusterVersion::V6, feature)?;
-        }
 
         self.check_client_certificate()?;
         self.check_tls()?;
@@ -360,9 +355,7 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut config = Config::current(request)?;
-    let old_ca = config.certificate.clone();
     config.update(request)?;
-    pinning::check(request, &config.certificate, &old_ca)?;
 
     request.put("", &config)?;
     Ok(Reply {

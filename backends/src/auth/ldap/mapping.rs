@@ -67,7 +67,7 @@ fn parse_policies(request: &Request<'_>, field: &Field) -> Parsed<Vec<String>> {
         .string_list(field)?
         .map(|names| normalized(&names, str::to_lowercase));
     names
-        .map(|names| check_login_policies(request, field, names))
+        .map(|names| check_login_policies(field, names))
         .transpose()
 }
 

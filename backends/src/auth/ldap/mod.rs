@@ -11,8 +11,6 @@ mod names;
 #[cfg(test)]
 mod tests;
 
-use tenure_core::types::ClusterVersion;
-
 use self::{
     config::{CLIENT_CERTIFICATE_SET, Config},
     mapping::{Group, User},
@@ -47,7 +45,6 @@ pub static BACKEND: Backend = Backend::new(
      account and its groups again.",
     ENDPOINTS,
 )
-.since(ClusterVersion::V5)
 .with_names(NAMES)
 .with_configuration(CONFIGURATION)
 .with_logins(LOGINS)

@@ -7,13 +7,12 @@ use std::{cell::RefCell, rc::Rc};
 use tenure_core::{
     quota,
     request_error::RequestError,
-    token::{CreatedToken, Plan, authorize, identify},
-    types::{ClusterVersion, Path},
+    token::{Context, CreatedToken, Plan, authorize, identify},
+    types::Path,
 };
 
 use super::BACKEND;
 use crate::{
-    MountKind, check_cluster_version,
     ldap::{LdapAccount, LdapCall, LdapEntry, LdapOutcome},
     limits::{LDAP_GROUPS_MAX, LDAP_URLS_MAX, LOGIN_FAILURES_MAX},
     testing::*,
@@ -214,19 +213,6 @@ fn renewal_applies_the_password_policy() {
 }
 
 #[test]
-fn a_bare_negation_needs_cluster_version_6() {
-    for field in ["userfilter", "groupfilter"] {
-        let (mut cluster, _) = setup(json!({}));
-        cluster.store.set_cluster_version(ClusterVersion::V5);
-        cluster.write(CONFIG, json!({field: "(!(a=b))"})).unwrap();
-        let error = cluster.write(CONFIG, json!({field: "(!a=b)"})).unwrap_err();
-        assert!(error.message.contains("cluster version 6"));
-        cluster.store.set_cluster_version(ClusterVersion::V6);
-        cluster.write(CONFIG, json!({field: "(!a=b)"})).unwrap();
-    }
-}
-
-#[test]
 fn renewal_checks_groups() {
     // An anonymous search may not see every group, so even an unmapped one must stay.
     for (settings, may_leave_unmapped) in [(service_account(), true), (json!({}), false)] {
@@ -332,25 +318,16 @@ fn a_user_mapping_has_a_limited_number_of_groups() {
 }
 
 #[test]
-fn mounting_needs_cluster_version_5() {
-    let mut cluster = TestCluster::new(1);
-    cluster.store.set_cluster_version(ClusterVersion::V4);
-    let checked = cluster.commit(|context, _| {
-        check_cluster_version(context.view, MountKind::Auth, "ldap")?;
-        let txn = Default::default();
-        Ok::<_, RequestError>(Plan { txn, response: () })
-    });
-    assert!(checked.unwrap_err().message.contains("cluster version 5"));
-}
-
-#[test]
-fn a_quota_on_a_mixed_case_name_still_applies_after_the_raise() {
+fn an_older_quota_on_a_mixed_case_name_still_applies() {
     let (mut cluster, _) = setup(service_account());
     let root = cluster.root.clone();
-    cluster.store.set_cluster_version(ClusterVersion::V6);
-    log_in(&mut cluster, "Ann", "pw").unwrap();
 
     let written = cluster.commit(|context, random| {
+        // Before cluster version 7, a quota kept the spelling of a username.
+        let context = Context {
+            find_name: |_, _| Ok(None),
+            ..context
+        };
         let action = quota::WriteLeaseCount {
             name: Path::parse("q").unwrap(),
             path: "auth/ldap/login/Ann".to_owned(),
@@ -366,7 +343,7 @@ fn a_quota_on_a_mixed_case_name_still_applies_after_the_raise() {
         .unwrap()
     {}
 
-    cluster.store.set_cluster_version(ClusterVersion::V7);
+    log_in(&mut cluster, "Ann", "pw").unwrap();
 
     assert_eq!(reason(log_in(&mut cluster, "Ann", "pw")), "QUOTA_EXCEEDED");
 }

@@ -347,17 +347,6 @@ fn deprecated_names_read_back_until_the_current_name_is_written() {
 }
 
 #[test]
-fn deprecated_names_are_not_stored_below_cluster_version_3() {
-    let (mut cluster, user) = (new_cluster(1), "auth/up/users/ann");
-    let version = tenure_core::types::ClusterVersion::V2;
-    cluster.store.set_cluster_version(version);
-    cluster.write(user, json!({"policies": "q"})).unwrap();
-    let read = cluster.read(user).unwrap();
-    assert_eq!(read["token_policies"], json!(["q"]));
-    assert!(read.get("policies").is_none());
-}
-
-#[test]
 fn deleting_a_user_revokes_only_the_tokens_of_its_earlier_logins() {
     let mut cluster = TestCluster::new(1);
     cluster.mount("auth/team/up", &BACKEND);

@@ -312,29 +312,32 @@ fn earlier_events_of_a_name_do_not_get_the_value_that_moved_there() {
 #[test]
 fn recording_starts_with_the_raise_and_covers_earlier_deletion_times() {
     let cluster = &mut cluster(2);
-    cluster.store.set_cluster_version(ClusterVersion::V2);
+    cluster.store.set_old_cluster_version(2);
+    cluster.stores_events = false;
     (cluster.write("kv/config", json!({"delete_version_after": "60s"}))).unwrap();
     for name in ["a", "b/c", "b/d"] {
         put(cluster, name, 1);
     }
-    assert!(cluster.rows::<SecretEvents>().is_empty() && cluster.rows::<KvDeletions>().is_empty());
+
+    // Data of that version has neither events nor an index of deletion times.
+    let mut unindexed = Txn::default();
+    for row in cluster.rows::<KvDeletions>() {
+        unindexed.delete::<KvDeletions>(&row.key);
+    }
+    cluster.store.commit(unindexed.into_ops());
+    cluster.stores_events = true;
+    assert!(cluster.rows::<SecretEvents>().is_empty());
 
     let (root, before) = (cluster.root.clone(), revision(cluster));
     let raised = cluster.commit(|context, _| {
-        // A write that was planned before the cluster version is raised records no event, so it
-        // must conflict with the transaction that raises the version.
-        let write = context.view.fork();
-        event::record_secret_event(&write, &mut Txn::default(), SecretEvent::RecordingStarted);
-        let (reads, txn) = (
-            write.into_reads().keys,
-            event::start_recording(context.view),
-        );
-        let mut deleted = reads.into_iter().map(tenure_core::state::Op::Delete);
-        assert!(deleted.any(|op| txn.ops().contains(&op)));
+        assert_eq!(event::secret_resume_floor(context.view).unwrap(), before);
+
+        let txn = event::start_recording(context.view);
         Ok::<_, RequestError>(Plan { txn, response: () })
     });
     raised.unwrap();
-    cluster.store.set_cluster_version(ClusterVersion::V3);
+    cluster.store.set_cluster_version(ClusterVersion::MINIMUM);
+
     assert_eq!(
         reason(watch(cluster, &root, "a", Some(before))),
         "INTERRUPTED"

@@ -99,13 +99,6 @@ pub fn escape(text: &str) -> String {
     text.chars().map(escape_char).collect()
 }
 
-/// Returns whether a valid filter has a negation in Active Directory's form, `(!a=b)`.
-pub(crate) fn has_bare_negation(text: &str) -> bool {
-    let mut operands = text.split("(!").skip(1);
-    // The operand is empty here if it is another negation.
-    operands.any(|operand| operand.trim_start().starts_with(|c| c != '('))
-}
-
 /// Returns the template action for a variable.
 pub(crate) fn placeholder(variable: &str) -> String {
     format!("{{{{.{variable}}}}}")
@@ -206,7 +199,6 @@ mod tests {
             ("(!(! (a=!b)))", "(!(!(a=!b)))"),
         ] {
             assert_eq!(render(template, "").as_deref(), Some(expected));
-            assert!(!has_bare_negation(template), "{template}");
         }
     }
 
@@ -218,7 +210,6 @@ mod tests {
             ("(!!(a=b))", "(!(!(a=b)))"),
         ] {
             assert_eq!(render(template, "").as_deref(), Some(expected));
-            assert!(has_bare_negation(template), "{template}");
         }
     }
 

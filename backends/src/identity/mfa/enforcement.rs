@@ -14,7 +14,7 @@ use tenure_core::{
     types::{EntityId, GroupId, RecordId},
 };
 
-use super::{check_name, list_sorted, method::Method, require_version};
+use super::{check_name, list_sorted, method::Method};
 use crate::{
     ALL,
     backend::{Endpoint, Reply, Verb},
@@ -145,8 +145,6 @@ fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    require_version(request)?;
-
     let name = request.segment("name");
     check_name("name", name)?;
 

@@ -11,7 +11,7 @@ use super::{
     check_name, enforcement,
     enrollment::Enrollment,
     inheritance::{find, find_by_id, visible_methods},
-    list_sorted, require_version,
+    list_sorted,
 };
 use crate::{
     backend::{Endpoint, EndpointHandler, Reply, Verb},
@@ -231,8 +231,6 @@ fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    require_version(request)?;
-
     let path_id = request.segment("method_id");
     let mut method = Method::with_defaults();
     method.update(request)?;

@@ -14,11 +14,7 @@ mod superseded;
 mod tests;
 
 use serde_json::Value;
-use tenure_core::{
-    cluster_version,
-    request_error::RequestError,
-    types::{ClusterVersion, Secret},
-};
+use tenure_core::{request_error::RequestError, types::Secret};
 
 pub(crate) use self::{
     challenge::{Challenge, CodeCheck},
@@ -97,12 +93,6 @@ fn validate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         mfa_validation: Some(validation),
         ..Reply::default()
     })
-}
-
-/// Checks that no node can become active and ignore the enforcements.
-fn require_version(request: &Request<'_>) -> Result<(), RequestError> {
-    cluster_version::require(request.context.view, ClusterVersion::V7, "login MFA")?;
-    Ok(())
 }
 
 /// Checks the name of a method or an enforcement, which prompts and errors show.

@@ -4,7 +4,7 @@ use serde_json::json;
 use tenure_core::request_error::RequestError;
 use tenure_url::HttpUrl;
 
-use super::{require_version, signing_key::ALGORITHMS};
+use super::signing_key::ALGORITHMS;
 use crate::{
     backend::{Endpoint, EndpointAuth, Reply, Verb},
     declare::{Declared, record},
@@ -94,7 +94,6 @@ fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    require_version(request)?;
     let mut config = load(request)?;
     config.update(request)?;
     request.put(NAME, &config)?;

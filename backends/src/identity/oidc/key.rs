@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 use tenure_core::request_error::RequestError;
 
 use super::{
-    require_version,
     role::roles_using,
     signing_key::{ALGORITHMS, MALFORMED, SigningKey},
 };
@@ -240,7 +239,6 @@ fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    require_version(request)?;
     let name = request.segment("name");
     let now = now(request);
     let stored = Key::find(request, name)?;
@@ -317,7 +315,6 @@ fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    require_version(request)?;
     let name = request.segment("name");
     let key = Key::find(request, name)?;
     let mut key = key.ok_or_else(|| RequestError::invalid("no named key found at this path"))?;

@@ -10,11 +10,9 @@ mod token;
 #[cfg(test)]
 mod tests;
 
-use tenure_core::{cluster_version, request_error::RequestError, types::ClusterVersion};
-
 pub use self::key::DEFAULT_KEY;
 pub(super) use self::key::rotate_due;
-use crate::{backend::Endpoint, join::joined, request::Request, resource::Resource};
+use crate::{backend::Endpoint, join::joined, resource::Resource};
 
 pub(super) const ENDPOINTS: &[Endpoint] = joined!(
     Endpoint,
@@ -40,10 +38,3 @@ pub(super) const RESOURCES: &[Resource] = &[
         ..Resource::new("oidc/role/{name}")
     },
 ];
-
-/// Checks that every node knows these records. The backend is always mounted, so each write must.
-fn require_version(request: &Request<'_>) -> Result<(), RequestError> {
-    let feature = "configuring identity tokens";
-    cluster_version::require(request.context.view, ClusterVersion::V5, feature)?;
-    Ok(())
-}

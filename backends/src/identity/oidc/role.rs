@@ -2,7 +2,7 @@
 
 use tenure_core::{random::push_base62, request_error::RequestError};
 
-use super::{key::Key, require_version, template};
+use super::{key::Key, template};
 use crate::{
     Comparison,
     backend::{Endpoint, Reply, Verb},
@@ -92,7 +92,6 @@ fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    require_version(request)?;
     let mut role = find(request)?.unwrap_or_else(Role::with_defaults);
     role.update(request)?;
 

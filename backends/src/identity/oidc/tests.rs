@@ -1,7 +1,4 @@
-use tenure_core::{
-    policy::Identity,
-    types::{ClusterVersion, TokenId},
-};
+use tenure_core::{policy::Identity, types::TokenId};
 
 use super::{signing_key::ALGORITHMS, template::render};
 use crate::{auth::userpass, testing::*};
@@ -137,20 +134,6 @@ fn a_token_needs_an_entity_and_an_allowed_client_id() {
         }
         assert_eq!(issue(&mut cluster, &ann), None, "{allowed:?}");
     }
-}
-
-#[test]
-fn nothing_is_stored_below_cluster_version_5() {
-    let mut cluster = TestCluster::new(1);
-    cluster.store.set_cluster_version(ClusterVersion::V4);
-    let before = cluster.store.records().clone();
-    for path in ["config", "key/k", "key/default/rotate", "role/r"] {
-        let key = (path == "role/r").then_some("default");
-        let result = cluster.write(&format!("identity/oidc/{path}"), json!({ "key": key }));
-        assert_eq!(reason(result), "CLUSTER_VERSION_TOO_LOW", "{path}");
-    }
-    cluster.run_periodic("identity");
-    assert!(*cluster.store.records() == before);
 }
 
 #[test]

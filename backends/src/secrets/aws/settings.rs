@@ -1,8 +1,6 @@
 //! Parses and checks the settings that the AWS secrets engine and the AWS auth method share.
 
-use tenure_core::{
-    cluster_version::is_at_least, request_error::RequestError, types::ClusterVersion,
-};
+use tenure_core::request_error::RequestError;
 use tenure_url::HttpUrl;
 
 use crate::{fields::Field, limits::AWS_RETRIES_MAX, request::Request, setting::Parsed};
@@ -46,12 +44,10 @@ pub(crate) fn parse_endpoint(request: &Request<'_>, field: &Field) -> Parsed<Str
         Some(url) if !url.is_empty() => url,
         unset => return Ok(unset),
     };
-    let parsed = HttpUrl::parse_or_https(&url)
+    HttpUrl::parse_or_https(&url)
         .and_then(HttpUrl::require_no_path)
         .map_err(|problem| RequestError::argument(field.name, problem))?;
-    // Nodes before version 3 need the scheme.
-    let is_storable = url.contains("://") || is_at_least(request.context.view, ClusterVersion::V3);
-    Ok(Some(if is_storable { url } else { parsed.base() }))
+    Ok(Some(url))
 }
 
 /// Parses `max_retries`. `Some(None)` selects the default.

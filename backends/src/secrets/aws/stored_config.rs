@@ -3,7 +3,7 @@
 use serde_json::Value;
 use tenure_core::{
     request_error::RequestError,
-    types::{ClusterVersion, Secret, Ttl},
+    types::{Secret, Ttl},
 };
 
 use super::settings::{check_region, parse_endpoint, parse_max_retries};
@@ -50,10 +50,10 @@ record! {
         /// Stored without effect: only sts_endpoint is called.
         #[prost(string, repeated, tag = 9)]
         sts_fallback_endpoints: Vec<String> =
-            StringList.holds(Content::Url).since(ClusterVersion::V3), drop_if_too_new();
+            StringList.holds(Content::Url);
         /// Stored without effect: only sts_region is used.
         #[prost(string, repeated, tag = 10)]
-        sts_fallback_regions: Vec<String> = StringList.since(ClusterVersion::V3), drop_if_too_new();
+        sts_fallback_regions: Vec<String> = StringList;
         /// Maximum number of retries after a transient AWS error, or -1 for the default.
         #[prost(uint32, optional, tag = 7)]
         max_retries: Option<u32> =

@@ -7,7 +7,7 @@ use tenure_core::{
     request_error::RequestError,
     state::{Credentials, Leases},
     token::Plan,
-    types::{ClusterVersion, Secret, Ttl},
+    types::{Secret, Ttl},
 };
 
 use super::*;
@@ -524,19 +524,12 @@ fn templates_get_the_same_types_as_in_vault() {
 }
 
 #[test]
-fn settings_read_back_as_written_from_version_3() {
+fn settings_read_back_as_written() {
     let config = json!({"sts_endpoint": "sts.test", "sts_fallback_regions": ["b", "a"]});
-    for (version, expected) in [
-        (ClusterVersion::V2, json!(["https://sts.test", []])),
-        (ClusterVersion::V3, json!(["sts.test", ["b", "a"]])),
-    ] {
-        let (mut cluster, _) = aws_cluster();
-        cluster.store.set_cluster_version(version);
-        cluster.write("aws/config/root", config.clone()).unwrap();
-        let data = cluster.read("aws/config/root").unwrap();
-        assert_eq!(
-            json!([data["sts_endpoint"], data["sts_fallback_regions"]]),
-            expected
-        );
-    }
+    let (mut cluster, _) = aws_cluster();
+    cluster.write("aws/config/root", config).unwrap();
+
+    let data = cluster.read("aws/config/root").unwrap();
+    assert_eq!(data["sts_endpoint"], "sts.test");
+    assert_eq!(data["sts_fallback_regions"], json!(["b", "a"]));
 }

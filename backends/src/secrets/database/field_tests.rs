@@ -2,7 +2,6 @@
 //! rejected.
 
 use serde_json::Value;
-use tenure_core::cluster_version::ClusterVersion;
 use tenure_core::state::Credentials;
 
 use super::{tests::database_cluster, *};
@@ -87,7 +86,7 @@ fn live_data_is_not_returned_for_a_snapshot() {
 }
 
 #[test]
-fn fields_without_effect_are_stored_once_the_cluster_version_allows_it() {
+fn fields_without_effect_are_stored() {
     let mut cluster = database_cluster();
     let data = json!({
         "plugin_version": "v1.2.3",
@@ -97,13 +96,7 @@ fn fields_without_effect_are_stored_once_the_cluster_version_allows_it() {
         "max_connection_lifetime": "90s",
     });
     let initial = cluster.read("db/config/pg").unwrap();
-    cluster.store.set_cluster_version(ClusterVersion::V1);
-    let ignored = warnings(&mut cluster, "db/config/pg", &data);
-    assert_eq!(ignored.len(), 5, "{ignored:?}");
-    assert!(ignored[0].starts_with("plugin_version was ignored"));
-    assert_eq!(cluster.read("db/config/pg").unwrap(), initial);
 
-    cluster.store.set_cluster_version(ClusterVersion::V2);
     assert_eq!(warnings(&mut cluster, "db/config/pg", &data), [""; 0]);
     cluster.write("db/config/pg", json!({})).unwrap();
     let mut expected = initial.clone();
@@ -128,19 +121,12 @@ fn fields_without_effect_are_stored_once_the_cluster_version_allows_it() {
 #[test]
 fn an_unlimited_or_large_pool_is_capped_and_reads_back_as_written() {
     let mut cluster = database_cluster();
-    for (version, written, read, pool_size) in [
-        (ClusterVersion::V4, -1, 64, 64),
-        (ClusterVersion::V5, -1, -1, 64),
-        (ClusterVersion::V5, 100, 100, 64),
-        (ClusterVersion::V5, 8, 8, 8),
-        (ClusterVersion::V5, 0, 0, 4),
-    ] {
-        cluster.store.set_cluster_version(version);
+    for (written, pool_size) in [(-1, 64), (100, 64), (8, 8), (0, 4)] {
         let data = json!({"max_open_connections": written});
         let warned = warnings(&mut cluster, "db/config/pg", &data);
         assert_eq!(warned.len(), usize::from(pool_size == 64), "{warned:?}");
         let details = &cluster.read("db/config/pg").unwrap()["connection_details"];
-        assert_eq!(details["max_open_connections"], read);
+        assert_eq!(details["max_open_connections"], written);
         let checked = cluster.commit(|context, _| {
             let mount = tenure_core::mount::all_mounts(context, "database", None)?.mounts[0];
             let (servers, _) = crate::connections(context, mount, None)?;

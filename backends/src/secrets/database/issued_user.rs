@@ -36,7 +36,7 @@ pub(super) struct IssuedUser {
     #[prost(string, repeated, tag = "3")]
     pub renewal: Vec<String>,
     /// The decoded creation statements. Empty for a database with transactional DDL, such as
-    /// PostgreSQL, which is the only one allowed before cluster version 3.
+    /// PostgreSQL.
     #[prost(string, repeated, tag = "4")]
     pub creation: Vec<String>,
 }

@@ -1,6 +1,5 @@
 //! Tests of connections that use a plugin other than the default, PostgreSQL.
 
-use tenure_core::cluster_version::ClusterVersion;
 use tenure_core::state::Credentials;
 
 use super::{tests::database_cluster, *};
@@ -15,11 +14,8 @@ fn mysql_connection() -> serde_json::Value {
 }
 
 #[test]
-fn only_other_plugins_need_cluster_version_3() {
+fn postgresql_stores_nothing_that_only_other_plugins_use() {
     let mut cluster = database_cluster();
-    cluster.store.set_cluster_version(ClusterVersion::V2);
-    let rejected = cluster.write("db/config/new", mysql_connection());
-    assert_eq!(reason(rejected), "CLUSTER_VERSION_TOO_LOW");
     let before = cluster.read("db/config/pg").unwrap();
     let fields = json!({"plugin_name": "postgresql-database-plugin", "tls_server_name": "db"});
     let fields = fields.to_string();

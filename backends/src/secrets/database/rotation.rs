@@ -266,7 +266,7 @@ pub(super) fn finish_attempt(
         super::watch::record_password(scope, &mut txn, name, &role)?;
     }
     if let Some(error) = error {
-        role.set_error(scope, error);
+        role.set_error(error);
     }
 
     records::write(context, record_id, &role, &mut txn, random)?;
@@ -287,7 +287,7 @@ pub(super) fn record_error(
         let name = target.name.as_str();
         if let Some(mut role) = scope.get::<StaticRole>(name)?
             && role.is_due(scope.context.now)
-            && role.set_error(scope, error)
+            && role.set_error(error)
         {
             let record_id = (scope.mount.id, name.into());
             records::write(scope.context, record_id, &role, &mut txn, random)?;

@@ -4,10 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use tenure_core::{
-    cluster_version::{self, ClusterVersion},
-    request_error::RequestError,
-};
+use tenure_core::request_error::RequestError;
 
 use crate::{
     Comparison,
@@ -15,32 +12,28 @@ use crate::{
     request::Request,
 };
 
-const fn setting(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).since(ClusterVersion::V2)
-}
-
-const PLUGIN_VERSION: Field = setting(
+const PLUGIN_VERSION: Field = Field::new(
     "plugin_version",
     FieldKind::Text,
     "Stored without effect: the database drivers are built in.",
 );
-const DISABLE_ROTATION: Field = setting(
+const DISABLE_ROTATION: Field = Field::new(
     "disable_automated_rotation",
     FieldKind::Bool,
     "Stored without effect: the admin's password is never rotated automatically.",
 );
-const DISABLE_ESCAPING: Field = setting(
+const DISABLE_ESCAPING: Field = Field::new(
     "disable_escaping",
     FieldKind::Bool,
     "Stored without effect: the user name and password are never written into the URL.",
 );
-const MAX_IDLE: Field = setting(
+const MAX_IDLE: Field = Field::new(
     "max_idle_connections",
     FieldKind::Text,
     "Stored without effect: idle connections are closed after a minute.",
 )
 .compared_as(Comparison::INTEGER);
-const MAX_LIFETIME: Field = setting(
+const MAX_LIFETIME: Field = Field::new(
     "max_connection_lifetime",
     FieldKind::Duration,
     "Stored without effect: each connection is checked before it is reused.",
@@ -57,13 +50,8 @@ pub(super) const FIELDS: &[Field] = &[
 /// The values that differ from the default, as text by field name.
 pub(super) type Settings = BTreeMap<String, String>;
 
-/// Applies a request to the settings. Returns a warning for each value that cannot be stored until
-/// the cluster version is raised.
-pub(super) fn update(
-    settings: &mut Settings,
-    request: &Request<'_>,
-) -> Result<Vec<String>, RequestError> {
-    let mut warnings = Vec::new();
+/// Applies a request to the settings.
+pub(super) fn update(settings: &mut Settings, request: &Request<'_>) -> Result<(), RequestError> {
     for field in FIELDS {
         let value = match field.kind {
             FieldKind::Bool => request.boolean(field)?.map(|value| value.to_string()),
@@ -72,21 +60,12 @@ pub(super) fn update(
         let Some(value) = value else { continue };
         if ["", "false", "0", "0s"].contains(&value.as_str()) {
             settings.remove(field.name);
-            continue;
-        }
-
-        // Earlier releases accept these fields, so an old cluster version must not fail the request.
-        match cluster_version::require(
-            request.context.view,
-            field.min_cluster_version,
-            "storing it",
-        ) {
-            Ok(()) => _ = settings.insert(field.name.to_owned(), value),
-            Err(error) => warnings.push(format!("{} was ignored: {error}", field.name)),
+        } else {
+            settings.insert(field.name.to_owned(), value);
         }
     }
 
-    Ok(warnings)
+    Ok(())
 }
 
 /// Adds the settings to a connection's read response, where Vault returns them.

@@ -11,8 +11,6 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-use tenure_core::types::ClusterVersion;
-
 use crate::{
     backend::{Adapter, Availability, Backend, Endpoint, Migration, MountKind, Verb},
     declare::Declared,
@@ -43,8 +41,7 @@ pub static BACKEND: Backend = Backend::new(
     revoke: creds::revocation,
     repair_paths: &["config"],
     rotate: None,
-})
-.since(ClusterVersion::V9);
+});
 
 const CONFIGURATION: Configuration = Configuration {
     resources: &[Resource {

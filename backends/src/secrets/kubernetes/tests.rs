@@ -7,12 +7,12 @@ use tenure_core::{
     request_error::RequestError,
     state::Credentials,
     token::{Plan, authorize, authorize_with, identify},
-    types::{ClusterVersion, Path, Ttl},
+    types::{Path, Ttl},
 };
 
 use super::BACKEND;
 use crate::{
-    MountKind, Reply, Target, Verb, check_cluster_version, external_call,
+    Reply, Target, Verb, external_call,
     follow_up::{CreateCredential, FollowUp},
     kubernetes::{KubernetesCreation, ObjectKind::*},
     testing::*,
@@ -107,21 +107,6 @@ fn a_disabled_mount_with_leases_allows_only_repairs() {
     cluster.write("k8s/config", config).unwrap();
     assert_eq!(reason(cluster.read(ROLE)), "MOUNT_NOT_FOUND");
     assert_eq!(reason(issue(&mut cluster, json!({}))), "MOUNT_NOT_FOUND");
-}
-
-#[test]
-fn the_engine_needs_cluster_version_9() {
-    let mut cluster = TestCluster::new(1);
-    cluster.store.set_cluster_version(ClusterVersion::V8);
-
-    let checked = cluster.commit(|context, _| {
-        check_cluster_version(context.view, MountKind::Secrets, "kubernetes").map(|response| Plan {
-            txn: Default::default(),
-            response,
-        })
-    });
-
-    assert_eq!(reason(checked), "CLUSTER_VERSION_TOO_LOW");
 }
 
 #[test]

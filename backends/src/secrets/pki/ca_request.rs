@@ -111,7 +111,6 @@ pub(super) fn add_constraints(
     if let Some(max) = inherited.filter(|_| length > inherited) {
         return Err(invalid(&format!("the issuer allows at most {max}")));
     }
-    crate::x509::rollback::check_path_length(request, length)?;
     extensions.set_ca(length);
     constraints::add(request, extensions)
 }

@@ -22,7 +22,6 @@ use crate::{
     fields::{Field, FieldKind},
     limits::{PKI_CERTIFICATE_BYTES_MAX, PKI_ISSUERS_MAX},
     request::Request,
-    x509::rollback,
 };
 
 const PARSE_KEY: KeyComputation = KeyComputation {
@@ -134,7 +133,6 @@ impl Bundle {
                 }
                 "CERTIFICATE" | "X509 CERTIFICATE" => match Certificate::parse(&block.der) {
                     Some(ca) if ca.extensions.is_ca() => {
-                        rollback::check_issuer(request, &block.der)?;
                         bundle.certificates.push(block.der.to_vec())
                     }
                     Some(_) => return Err(invalid("is not a CA certificate")),

@@ -30,8 +30,6 @@ mod validity;
 #[cfg(test)]
 mod tests;
 
-use tenure_core::types::ClusterVersion;
-
 use crate::{
     backend::{Adapter, Availability, Backend, Endpoint, Migration, MountKind},
     join::joined,
@@ -93,8 +91,7 @@ pub static BACKEND: Backend = Backend::new(
 ])
 .with_periodic(revocation::periodic)
 .with_restore(revocation::restore::correct)
-.with_credentials(revocation::LEASE_HOOKS)
-.since(ClusterVersion::V4);
+.with_credentials(revocation::LEASE_HOOKS);
 
 const CONFIGURATION: Configuration = Configuration {
     resources: &[

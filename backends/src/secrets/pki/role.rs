@@ -1,11 +1,7 @@
 //! Roles, which limit the names, keys, usages and lifetimes of certificates.
 
 use serde_json::Value;
-use tenure_core::{
-    cluster_version::{self, ClusterVersion},
-    request_error::RequestError,
-    types::Cidrs,
-};
+use tenure_core::{request_error::RequestError, types::Cidrs};
 
 use super::{
     extensions::Usages,
@@ -361,11 +357,8 @@ fn save(request: &mut Request<'_>, mut role: Role, verb: Verb) -> Result<Reply, 
 
     let requested_bits = role.key_bits;
     role.validate()?;
-    // Ed25519 has one size, but Terraform expects to read back the size that it wrote. Nodes of
-    // earlier versions would require that size of a CSR's key.
-    if role.key_type == "ed25519"
-        && cluster_version::is_at_least(request.context.view, ClusterVersion::V5)
-    {
+    // Ed25519 has one size, but Terraform expects to read back the size that it wrote.
+    if role.key_type == "ed25519" {
         role.key_bits = requested_bits;
     }
 

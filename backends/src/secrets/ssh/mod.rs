@@ -11,8 +11,6 @@ mod sign;
 #[cfg(test)]
 mod tests;
 
-use tenure_core::types::ClusterVersion;
-
 pub use self::ca::NO_CA;
 use crate::{
     backend::{Adapter, Availability, Backend, Endpoint, Migration, MountKind},
@@ -30,8 +28,7 @@ pub static BACKEND: Backend = Backend::new(
     joined!(Endpoint, &[ca::ENDPOINTS, role::ENDPOINTS, sign::ENDPOINTS]),
 )
 .with_configuration(CONFIGURATION)
-.with_issuing_writes(&["issue/{role}", "sign/{role}"])
-.since(ClusterVersion::V5);
+.with_issuing_writes(&["issue/{role}", "sign/{role}"]);
 
 const CONFIGURATION: Configuration = Configuration {
     resources: &[

@@ -1,7 +1,7 @@
 //! The mount's settings: `config/keys` and `cache-config`. Tenure has no per-mount key cache, so its
 //! size is only stored and returned, for tools such as Terraform that manage it.
 
-use tenure_core::{cluster_version::ClusterVersion, request_error::RequestError};
+use tenure_core::request_error::RequestError;
 
 use crate::{
     backend::Reply,
@@ -24,7 +24,7 @@ record! {
         pub disable_upsert: bool = Bool.restricts();
         /// Stored without effect: 0 (the default), or at least 10.
         #[prost(uint64, tag = 2)]
-        size: u64 = Number.since(ClusterVersion::V5), check(check_cache_size);
+        size: u64 = Number, check(check_cache_size);
     }
 }
 

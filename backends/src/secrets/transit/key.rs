@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use tenure_core::{
-    cluster_version::{self, ClusterVersion},
     request_error::RequestError,
     state::{BackendRows, ReadError, Table},
     token::ErrorKind,
@@ -250,10 +249,6 @@ impl LoadedKey {
 
     /// Writes the key and updates its automatic rotation index record.
     pub fn save(&self, request: &mut Request<'_>) -> Result<(), RequestError> {
-        if self.key.key_type() == KeyType::XChaCha20Poly1305 {
-            let feature = "the key type xchacha20-poly1305";
-            cluster_version::require(request.context.view, ClusterVersion::V4, feature)?;
-        }
         match self.key.auto_rotate_s {
             0 => request.delete::<AutoRotated>(&self.name),
             _ => request.put(&self.name, &AutoRotated {})?,

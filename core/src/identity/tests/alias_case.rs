@@ -9,7 +9,7 @@ use crate::{
         Context, Plan, TokenParams, authorize, identify,
         tests::races::{conflict, plan},
     },
-    types::{ClusterVersion, TokenId, limits::ALIAS_REINDEX_MAX},
+    types::{TokenId, limits::ALIAS_REINDEX_MAX},
 };
 
 fn plan_tune(
@@ -44,10 +44,6 @@ impl TestCluster {
 fn existing_and_new_aliases_match_in_any_case_and_keep_their_spelling() {
     let (mut cluster, root, mount) = TestCluster::with_auth_method(1);
     let [eve, ann] = ["Eve.Stone", "ann"].map(|user| cluster.entity_of(&mount, user));
-    cluster.store.set_cluster_version(ClusterVersion::V4);
-    let error = cluster.ignore_case(&root, true).unwrap_err();
-    assert!(error.contains("requires cluster version 5"), "{error}");
-    cluster.store.set_cluster_version(ClusterVersion::V5);
     cluster.ignore_case(&root, true).unwrap();
     let new = cluster.entity_of(&mount, "Ünal");
     for (name, entity) in [("Eve.Stone", eve), ("ann", ann), ("Ünal", new)] {

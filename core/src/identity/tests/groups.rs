@@ -21,7 +21,7 @@ use crate::{
         tests::races::{conflict, plan},
     },
     types::{
-        ClusterVersion, GroupId, Meta, TtlRequest,
+        GroupId, Meta, TtlRequest,
         limits::{
             DIRECT_GROUPS_MAX, GROUP_DEPTH_MAX, GROUP_MEMBER_CHANGES_MAX, GROUP_MEMBERS_MAX,
             POLICIES_MAX,
@@ -611,29 +611,4 @@ fn the_direct_groups_of_a_member_are_limited() {
         reason(cluster.change_group(b, with_entities(&entities))),
         "INVALID_ARGUMENT"
     );
-}
-
-#[test]
-fn groups_and_merging_need_cluster_version_4() {
-    let (mut cluster, _, mount) = TestCluster::with_auth_method(13);
-    cluster.store.set_cluster_version(ClusterVersion::V3);
-    let [ann, bob] = ["ann", "bob"].map(|user| {
-        let token = cluster.log_in(&mount, user, in_groups(&["a"]));
-        token.unwrap().info.entity.unwrap()
-    });
-    let alias = GroupAliasChange {
-        group: None,
-        mount: Some(mount.accessor),
-        name: Some("a".into()),
-    };
-    let reasons = [
-        reason(
-            cluster.commit(|context, random| {
-                write_group(context, None, GroupChange::default(), random)
-            }),
-        ),
-        reason(cluster.commit(|context, random| write_group_alias(context, None, alias, random))),
-        reason(cluster.commit(|context, random| merge(context, ann, &[bob], &[], random))),
-    ];
-    assert_eq!(reasons, ["CLUSTER_VERSION_TOO_LOW"; 3]);
 }

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 use crate::{
-    state::{AliasHistory, FormerAliases},
+    state::{AliasHistory, FormerAliases, Txn},
     testing::TestRandom,
-    token::{TokenParams, TokenType},
+    token::{Context, Plan, TokenError, TokenParams, TokenType},
     types::{
-        ClusterVersion, MountId, TokenId,
+        MountId, TokenId,
         limits::{ALIAS_ORIGINS_MAX, FORMER_ALIASES_MAX},
     },
 };
@@ -120,6 +120,31 @@ impl Fixture {
         self.cluster
             .commit(|context, random| merge(context, target, &[source], keep, random))
             .unwrap();
+    }
+
+    /// Rewrites the entities as they were stored before cluster version 8, without a history.
+    fn strip_histories(&mut self) {
+        let entities = self.cluster.rows::<Entities>();
+        let former_aliases = self.cluster.rows::<FormerAliases>();
+
+        let stripped = self.cluster.commit(|Context { view, .. }, random| {
+            let mut txn = Txn::default();
+            for row in former_aliases {
+                txn.delete_in::<FormerAliases>(view, &row.key);
+            }
+
+            for mut row in entities {
+                row.value.alias_history = AliasHistory::default();
+                // An entity that was never rewritten must still appear so.
+                if row.create_revision == row.mod_revision {
+                    txn.insert_in::<Entities>(view, &row.key, &row.value, random)?;
+                } else {
+                    txn.update_in::<Entities>(view, &row, random)?;
+                }
+            }
+            Ok::<_, TokenError>(Plan { txn, response: () })
+        });
+        stripped.unwrap();
     }
 
     /// Returns the description of what remains.
@@ -295,26 +320,15 @@ fn a_merge_with_somebody_else_keeps_the_earlier_entity() {
 }
 
 #[test]
-fn moves_before_version_8_are_not_stored_and_are_reported_as_unknown() {
+fn moves_before_version_8_are_reported_as_unknown() {
     let mut fixture = Fixture::new();
-    fixture
-        .cluster
-        .store
-        .set_cluster_version(ClusterVersion::V7);
     let early = fixture.log_in(0, "ann");
     let moved = fixture.move_to_new(&early);
+    fixture.strip_histories();
     assert!(fixture.revoke(moved).contains(UNKNOWN));
     let late = fixture.log_in(0, "ann");
 
-    assert!(fixture.cluster.rows::<FormerAliases>().is_empty());
-    for row in fixture.cluster.rows::<Entities>() {
-        assert_eq!(row.value.alias_history, AliasHistory::default());
-    }
-
-    fixture
-        .cluster
-        .store
-        .set_cluster_version(ClusterVersion::V8);
+    fixture.strip_histories();
     let ann = fixture.move_to_new(&late);
     fixture.assert_only_names(ann, &late);
     assert!(fixture.revoke(ann).contains(UNKNOWN));
@@ -327,16 +341,9 @@ fn moves_before_version_8_are_not_stored_and_are_reported_as_unknown() {
 #[test]
 fn an_older_entity_that_was_never_rewritten_has_lost_no_alias() {
     let mut fixture = Fixture::new();
-    fixture
-        .cluster
-        .store
-        .set_cluster_version(ClusterVersion::V7);
     let early = fixture.log_in(0, "ann");
 
-    fixture
-        .cluster
-        .store
-        .set_cluster_version(ClusterVersion::V8);
+    fixture.strip_histories();
     fixture
         .cluster
         .write_entity(Some(early.entity), with_name("old"))

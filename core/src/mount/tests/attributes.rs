@@ -1,10 +1,7 @@
 //! Mount attributes and the cluster version.
 
 use super::*;
-use crate::{
-    cluster_version::{ClusterVersion, RAISE_COMMAND},
-    state::MountAttributes,
-};
+use crate::state::MountAttributes;
 
 fn mount_with_attributes(
     mount_path: &str,
@@ -22,7 +19,7 @@ fn attributes_change(configure: impl FnOnce(&mut AttributesChange)) -> MountChan
 }
 
 #[test]
-fn attributes_are_stored_only_after_the_cluster_version_is_raised() {
+fn attributes_are_stored_and_survive_other_changes() {
     let (mut cluster, root) = TestCluster::with_root(1);
     for new in [
         mount_with_attributes("seal_wrap", |attributes| attributes.seal_wrap = true),
@@ -43,13 +40,6 @@ fn attributes_are_stored_only_after_the_cluster_version_is_raised() {
             attributes.allowed_response_headers = vec!["A".into()]
         }),
     ] {
-        cluster.store.set_cluster_version(ClusterVersion::V1);
-        let error = cluster.mount(&root, new.clone()).unwrap_err().to_string();
-        assert!(
-            error.starts_with(new.path.as_str()) && error.contains(RAISE_COMMAND),
-            "{error}"
-        );
-        cluster.store.set_cluster_version(ClusterVersion::V2);
         cluster.mount(&root, new.clone()).unwrap();
         // An unrelated change reads the stored record and keeps its attributes.
         let tuned = cluster
@@ -60,23 +50,17 @@ fn attributes_are_stored_only_after_the_cluster_version_is_raised() {
 }
 
 #[test]
-fn defaults_work_before_the_cluster_version_is_raised() {
+fn attributes_that_act_like_the_defaults_are_stored_and_flags_can_be_tuned() {
     let (mut cluster, root) = TestCluster::with_root(1);
-    cluster.store.set_cluster_version(ClusterVersion::V1);
     let new = mount_with_attributes("a", |attributes| {
         attributes.listing_visibility = "hidden".into();
         attributes.generic_alias = true;
     });
-    let mounted = cluster.mount(&root, new).unwrap();
-    assert_eq!(mounted.mount.attributes, MountAttributes::default());
-    let seal_wrap = |value| attributes_change(|change| change.seal_wrap = Some(value));
-    assert_eq!(reason(cluster.tune(&root, "a", seal_wrap(false))), "OK");
-    assert_eq!(
-        reason(cluster.tune(&root, "a", seal_wrap(true))),
-        "CLUSTER_VERSION_TOO_LOW"
-    );
-    cluster.store.set_cluster_version(ClusterVersion::V2);
-    let tuned = cluster.tune(&root, "a", seal_wrap(true)).unwrap();
+    let mounted = cluster.mount(&root, new.clone()).unwrap();
+    assert_eq!(mounted.mount.attributes, new.attributes);
+
+    let seal_wrap = attributes_change(|change| change.seal_wrap = Some(true));
+    let tuned = cluster.tune(&root, "a", seal_wrap).unwrap();
     assert!(tuned.mount.attributes.seal_wrap);
 }
 

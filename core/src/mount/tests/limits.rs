@@ -51,16 +51,6 @@ fn a_description_can_have_line_breaks_but_no_escape_sequences() {
         let result = cluster.tune(&root, "team/0", change);
         assert_eq!(result.is_ok(), is_valid, "{description:?}");
     }
-    // Release 0.2.0 could not tune such a mount. A stored description blocks no other change.
-    (cluster.store).set_cluster_version(crate::types::ClusterVersion::V4);
-    for (description, is_valid) in [(None, true), (Some("b\n"), false), (Some("b"), true)] {
-        let change = MountChange {
-            description: description.map(str::to_owned),
-            ..MountChange::default()
-        };
-        let result = cluster.tune(&root, "team/0", change);
-        assert_eq!(result.is_ok(), is_valid, "{description:?}");
-    }
 }
 
 #[test]

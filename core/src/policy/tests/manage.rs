@@ -13,7 +13,7 @@ use crate::{
             races::{conflict, plan},
         },
     },
-    types::{ClusterVersion, Namespace, PolicyName, TokenId},
+    types::{Namespace, PolicyName, TokenId},
 };
 
 const TEXT: &str = r#"path "auth/token/create" { capabilities = ["update"] }"#;
@@ -385,34 +385,19 @@ fn policy_and_path_with_the_same_name_hash_differently() {
 }
 
 #[test]
-fn policies_that_older_nodes_cannot_parse_need_version_3() {
+fn large_policies_and_fractional_wrapping_ttls_are_stored() {
     let (mut cluster, root) = TestCluster::with_root(30);
     let rule =
         |team| format!("path \"secret/data/team{team}/*\" {{ capabilities = [\"read\"] }}\n");
     let ttl = |ttl: &str| format!("path \"x\" {{ max_wrapping_ttl = \"{ttl}\" }}");
-    let padded = |bytes: usize| TEXT.to_owned() + &" ".repeat(bytes - TEXT.len());
-    for (text, on_version_2) in [
-        (ttl("1h30m"), "OK"),
-        (padded(256 << 10), "OK"),
-        ("path \"x\" {}\n".repeat(4_096), "OK"),
-        (ttl("1.5h"), "CLUSTER_VERSION_TOO_LOW"),
-        (ttl("60000ms"), "CLUSTER_VERSION_TOO_LOW"),
-        (padded((256 << 10) + 1), "CLUSTER_VERSION_TOO_LOW"),
-        ("path \"x\" {}\n".repeat(4_097), "CLUSTER_VERSION_TOO_LOW"),
-        ((0..5_000).map(rule).collect(), "CLUSTER_VERSION_TOO_LOW"),
-    ] {
-        cluster.store.set_cluster_version(ClusterVersion::V2);
-        assert_eq!(
-            reason(put_policy(&mut cluster, &root, "p", &text)),
-            on_version_2
-        );
-        cluster.store.set_cluster_version(ClusterVersion::V3);
+
+    for text in [ttl("1.5h"), ttl("60000ms"), (0..5_000).map(rule).collect()] {
         assert_eq!(reason(put_policy(&mut cluster, &root, "p", &text)), "OK");
     }
 }
 
 #[test]
-fn template_options_are_stored_and_require_cluster_version_5() {
+fn template_options_are_stored() {
     let (mut cluster, root, mount) = TestCluster::with_auth_method(1);
     let text = r#"path "a/{{identity.entity.aliases.auth_userpass_1.name}}" {
         capabilities = ["read"]
@@ -436,37 +421,11 @@ fn template_options_are_stored_and_require_cluster_version_5() {
         };
         let params = crate::token::tests::logins::params_with_policies(&["p"]);
         let token = cluster.log_in(&mount, user, params).unwrap().id;
-        cluster.store.set_cluster_version(ClusterVersion::V4);
-        assert_eq!(put(&mut cluster), "CLUSTER_VERSION_TOO_LOW");
-        cluster.store.set_cluster_version(ClusterVersion::V5);
         assert_eq!(put(&mut cluster), "OK");
         assert!(cluster.can_read(&token, path));
         // A write replaces the options too.
         put_policy(&mut cluster, &root, "p", text).unwrap();
         assert!(!cluster.can_read(&token, path));
-    }
-}
-
-/// An older node cannot parse such a policy, and would fail every token that has it.
-#[test]
-fn subscriptions_need_cluster_version_5() {
-    let (mut cluster, root) = TestCluster::with_root(1);
-    for (version, expected) in [
-        (ClusterVersion::V4, "CLUSTER_VERSION_TOO_LOW"),
-        (ClusterVersion::V5, "OK"),
-    ] {
-        cluster.store.set_cluster_version(version);
-        for text in [
-            r#"path "a" { capabilities = ["subscribe"] }"#,
-            r#"path "a" { capabilities = ["deny", "subscribe"] }"#,
-            r#"path "a" { subscribe_event_types = [] } path "b" { policy = "read" }"#,
-            r#"{"path": {"a": {"capabilities": ["read", "subscribe"]}}}"#,
-        ] {
-            let written = put_policy(&mut cluster, &root, "p", text);
-            assert_eq!(reason(written), expected, "{text}");
-        }
-        let text = r#"path "sys/events/subscribe/*" { capabilities = ["read"] }"#;
-        put_policy(&mut cluster, &root, "p", text).unwrap();
     }
 }
 

@@ -1,14 +1,13 @@
 //! Tests of lease count quotas on namespaces.
 
 use crate::{
-    cluster_version::ClusterVersion,
     quota::{self, QuotaError, WriteLeaseCount},
     state::{LeaseQuotaCreations, Txn},
     token::{
         CreateRequest, Plan, TokenTarget, authorize, identify,
         tests::{TestCluster, policies},
     },
-    types::{Namespace, Path, TokenId, limits::LEASE_QUOTAS_V7_MAX},
+    types::{Namespace, Path, TokenId},
 };
 
 /// Each quota's path and inheritance, and its count once every namespace has one token and one lease.
@@ -145,29 +144,6 @@ fn a_quota_is_enforced_until_it_is_deleted_with_its_namespace() {
     cluster.namespace = Namespace::ROOT;
     assert_eq!(counts(&mut cluster), [0]);
     assert_eq!(cluster.rows::<LeaseQuotaCreations>().len(), 1);
-}
-
-#[test]
-fn inheritance_and_more_quotas_require_cluster_version_8() {
-    let (mut cluster, root) = TestCluster::with_root(1);
-    cluster.store.set_cluster_version(ClusterVersion::V7);
-    for n in 0..LEASE_QUOTAS_V7_MAX {
-        write(&mut cluster, &root, &n.to_string(), Some(true), 1).unwrap();
-    }
-
-    assert!(
-        !quota::lease_count_usage(&cluster.view()).unwrap()[0]
-            .quota
-            .inheritable
-    );
-    assert_eq!(
-        quota::inheritance_warnings(&cluster.view(), "0", Some(true)).len(),
-        1
-    );
-    write(&mut cluster, &root, "more", None, 1).unwrap_err();
-
-    cluster.store.set_cluster_version(ClusterVersion::V8);
-    write(&mut cluster, &root, "more", None, 1).unwrap();
 }
 
 #[test]

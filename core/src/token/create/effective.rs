@@ -4,7 +4,6 @@ use std::num::NonZeroU32;
 
 use super::CreateRequest;
 use crate::{
-    cluster_version,
     state::{RoleTokenType, TokenRoleRecord},
     token::{
         Context, Create, CreatePath, Permit, TokenError, TokenPrecondition, TokenType, TtlConfig,
@@ -194,6 +193,5 @@ pub(super) fn bound_cidrs(
         let problem = "must be within the bound CIDRs of the role or the parent token";
         return Err(TokenError::argument("bound_cidrs", problem));
     }
-    cluster_version::require_for_cidrs(permit.context.view, requested.len())?;
     Ok(requested.clone())
 }

@@ -1,7 +1,6 @@
 //! Attaches a new token to an entity through an alias that its role allows.
 
 use crate::{
-    cluster_version::{self, ClusterVersion},
     identity::{self, ResolvedEntity},
     random::Random,
     state::{TokenRoleRecord, Txn},
@@ -18,8 +17,6 @@ pub(super) fn entity(
     name: &str,
     random: &mut dyn Random,
 ) -> Result<ResolvedEntity, TokenError> {
-    // An older active node would ignore the field, and attach the token to its parent's entity.
-    cluster_version::require(context.view, ClusterVersion::V4, FIELD)?;
     let Some(role) = role else {
         let problem = "requires a role that allows the alias";
         return Err(TokenError::argument(FIELD, problem));

@@ -5,7 +5,6 @@ use crate::{
     identity::{self, AliasChange, EntityChange},
     mount::token_mount,
     state::Entities,
-    types::ClusterVersion,
 };
 
 fn allowing(patterns: &[&str]) -> RoleChange {
@@ -83,24 +82,4 @@ fn the_token_gets_the_policies_of_an_existing_entity_unless_it_is_disabled() {
     assert_eq!(info.entity, Some(entity));
     assert_eq!(info.identity_policies, policies(&["deploy"]));
     assert_eq!(reason(create_with(true)), "PERMISSION_DENIED");
-}
-
-#[test]
-fn entity_aliases_need_cluster_version_4() {
-    let (mut cluster, root) = TestCluster::with_root(3);
-    cluster.store.set_cluster_version(ClusterVersion::V3);
-    cluster.write_role(&root, allowing(&[])).unwrap();
-    let too_low = "CLUSTER_VERSION_TOO_LOW";
-    assert_eq!(reason(cluster.write_role(&root, allowing(&["a"]))), too_low);
-    let created = cluster.create_with_ci_role(&root, with_alias("a"));
-    assert_eq!(reason(created), too_low);
-    let mount = cluster.read(|context| token_mount(context.view)).unwrap();
-    let alias = AliasChange {
-        mount: Some(mount.accessor),
-        name: Some("Deploy".into()),
-        ..AliasChange::default()
-    };
-    let written =
-        cluster.commit(|context, random| identity::write_alias(context, None, alias, random));
-    assert_eq!(reason(written), too_low);
 }

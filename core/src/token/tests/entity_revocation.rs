@@ -7,7 +7,7 @@ use super::{
 use crate::{
     identity::{self, EntityChange},
     state::{CleanupQueue, EntityTombstones, Leases, OrphansByCreator, RunVersion, RunVersions},
-    types::{ClusterVersion, EntityId},
+    types::EntityId,
 };
 
 fn find<'a>(
@@ -212,7 +212,7 @@ fn a_request_conflicts_with_the_revocation_but_cannot_delay_it() {
 }
 
 #[test]
-fn orphans_are_attributed_through_other_tokens_from_version_7_on() {
+fn orphans_are_attributed_through_other_tokens() {
     let (mut cluster, root, mount) = TestCluster::with_auth_method(5);
     cluster.write_policy(
         "orphans",
@@ -228,15 +228,6 @@ fn orphans_are_attributed_through_other_tokens_from_version_7_on() {
             .unwrap()
     };
 
-    cluster.store.set_cluster_version(ClusterVersion::V6);
-    orphan(&mut cluster, &ann);
-    assert!(cluster.rows::<OrphansByCreator>().is_empty());
-    assert_eq!(
-        reason(cluster.revoke_entity(&root, "ann")),
-        "CLUSTER_VERSION_TOO_LOW"
-    );
-
-    cluster.store.set_cluster_version(ClusterVersion::V7);
     let first = orphan(&mut cluster, &ann);
     let child = cluster.child(&first.id, "orphans");
     let second = orphan(&mut cluster, &child);

@@ -1272,28 +1272,24 @@ fn role_overrides_request_flags() {
 }
 
 #[test]
-fn long_lists_are_accepted_once_every_node_can_read_them() {
-    use crate::types::{Cidrs, ClusterVersion, PolicyName};
+fn long_lists_are_accepted() {
+    use crate::types::{Cidrs, PolicyName};
 
     let (mut cluster, root) = TestCluster::with_root(90);
     let networks: Vec<_> = (0..100).map(|n| format!("10.0.{n}.0/24")).collect();
     let networks = Cidrs::parse(networks.iter().map(String::as_str)).unwrap();
     let jobs = (0..300).map(|n| PolicyName::parse(&format!("job{n}")).unwrap());
-    for (version, expected) in [
-        (ClusterVersion::V2, "CLUSTER_VERSION_TOO_LOW"),
-        (ClusterVersion::V3, "OK"),
-    ] {
-        cluster.store.set_cluster_version(version);
-        let change = RoleChange {
-            allowed: Some(jobs.clone().collect()),
-            bound_cidrs: Some(networks.clone().into()),
-            ..RoleChange::default()
-        };
-        assert_eq!(reason(cluster.write_role(&root, change)), expected);
-        let request = CreateRequest {
-            bound_cidrs: networks.clone(),
-            ..CreateRequest::default()
-        };
-        assert_eq!(reason(cluster.create(&root, request)), expected);
-    }
+
+    let change = RoleChange {
+        allowed: Some(jobs.collect()),
+        bound_cidrs: Some(networks.clone().into()),
+        ..RoleChange::default()
+    };
+    assert_eq!(reason(cluster.write_role(&root, change)), "OK");
+
+    let request = CreateRequest {
+        bound_cidrs: networks,
+        ..CreateRequest::default()
+    };
+    assert_eq!(reason(cluster.create(&root, request)), "OK");
 }

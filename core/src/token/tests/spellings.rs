@@ -7,7 +7,7 @@ use crate::{
     policy::NameInPath,
     quota::{self, QuotaError, ReadLeaseCount, WriteLeaseCount},
     state::{Leases, MountRecord, ReadError},
-    types::{ClusterVersion, LeaseId},
+    types::LeaseId,
 };
 
 const LOGIN: &str = "auth/ldap/login/";
@@ -26,11 +26,26 @@ fn login_path(name: &str) -> Path {
     Path::parse(&format!("{LOGIN}{name}")).unwrap()
 }
 
-/// A cluster at version 6, whose LDAP mount has case-sensitive aliases.
+/// Returns the context in which to write rows. Those of cluster version 6 keep a username's spelling,
+/// as they do at a mount that declares no username.
+fn for_writing(context: Context<'_>, is_old: bool) -> Context<'_> {
+    if is_old {
+        Context {
+            find_name: |_, _| Ok(None),
+            ..context
+        }
+    } else {
+        context
+    }
+}
+
+/// A cluster whose LDAP mount has case-sensitive aliases.
 struct Fixture {
     cluster: TestCluster,
     root: TokenId,
     mount: MountRecord,
+    /// Whether tokens and quotas are written as at cluster version 6.
+    is_old: bool,
 }
 
 impl Fixture {
@@ -39,17 +54,17 @@ impl Fixture {
         mount.path = Path::parse("auth/ldap").unwrap();
         mount.backend = "ldap".into();
         cluster.write_mounts(vec![mount.clone()]);
-        cluster.store.set_cluster_version(ClusterVersion::V6);
 
         Self {
             cluster,
             root,
             mount,
+            is_old: true,
         }
     }
 
-    fn raise(&mut self, version: ClusterVersion) {
-        self.cluster.store.set_cluster_version(version);
+    fn upgrade(&mut self) {
+        self.is_old = false;
     }
 
     /// Logs in to the account that the directory spells `JDoe`.
@@ -62,7 +77,7 @@ impl Fixture {
 
         self.cluster.commit(|context, random| {
             login(
-                context,
+                for_writing(context, self.is_old),
                 &self.mount,
                 path.as_str(),
                 "JDoe",
@@ -128,6 +143,7 @@ impl Fixture {
             max,
         };
         let is_counting = self.cluster.commit(|context, random| {
+            let context = for_writing(context, self.is_old);
             quota::write_lease_count(
                 &authorize(context, &identify(context, &self.root)?, action)?,
                 random,
@@ -157,23 +173,21 @@ impl Fixture {
 
 #[test]
 fn a_prefix_revokes_every_stored_spelling() {
-    for version in [ClusterVersion::V6, ClusterVersion::V8] {
-        for (stored, given) in [
-            ("JDoe", "jdoe"),
-            (MAIL[0], MAIL[2]),
-            ("Corp/\u{c5}sa", "corp/\u{e5}SA"),
-        ] {
-            let mut fixture = Fixture::new();
-            let token = fixture.issue(stored, TokenType::Service).unwrap();
-            let others = ["JDoe2", "Corp", "Corp/Bob"].map(|name| fixture.log_in(name));
-            assert_eq!(token.info.path, login_path(stored).as_str());
+    for (stored, given) in [
+        ("JDoe", "jdoe"),
+        (MAIL[0], MAIL[2]),
+        ("Corp/\u{c5}sa", "corp/\u{e5}SA"),
+    ] {
+        let mut fixture = Fixture::new();
+        let token = fixture.issue(stored, TokenType::Service).unwrap();
+        let others = ["JDoe2", "Corp", "Corp/Bob"].map(|name| fixture.log_in(name));
+        assert_eq!(token.info.path, login_path(stored).as_str());
 
-            fixture.raise(version);
-            fixture.revoke_prefix(given);
+        fixture.upgrade();
+        fixture.revoke_prefix(given);
 
-            assert!(!fixture.cluster.is_valid(&token.id), "{stored}");
-            assert!(others.iter().all(|other| fixture.cluster.is_valid(other)));
-        }
+        assert!(!fixture.cluster.is_valid(&token.id), "{stored}");
+        assert!(others.iter().all(|other| fixture.cluster.is_valid(other)));
     }
 }
 
@@ -206,7 +220,7 @@ fn a_listing_has_every_spelling_at_every_page_size() {
     for name in [MAIL, MAIL, ["Ann", "bob", "JD"]].concat() {
         fixture.log_in(name);
     }
-    fixture.raise(ClusterVersion::V7);
+    fixture.upgrade();
     fixture.log_in(MAIL[0]);
 
     for name in MAIL {
@@ -244,27 +258,25 @@ fn listed_leases_can_be_revoked_under_the_listed_prefix_between_pages() {
 
 #[test]
 fn changing_the_maximum_of_an_older_quota_keeps_its_count() {
-    for version in [ClusterVersion::V6, ClusterVersion::V7, ClusterVersion::V8] {
-        let mut fixture = Fixture::new();
-        fixture.write_quota("q", "JDoe", 2).unwrap();
-        fixture.log_in("JDoe");
-        fixture.log_in("JDoe");
+    let mut fixture = Fixture::new();
+    fixture.write_quota("q", "JDoe", 2).unwrap();
+    fixture.log_in("JDoe");
+    fixture.log_in("JDoe");
 
-        fixture.raise(version);
-        assert!(!fixture.write_quota("q", "JDoe", 4).unwrap());
-        fixture.log_in("jdoe");
-        assert!(!fixture.write_quota("q", "JDoe", 3).unwrap());
+    fixture.upgrade();
+    assert!(!fixture.write_quota("q", "JDoe", 4).unwrap());
+    fixture.log_in("jdoe");
+    assert!(!fixture.write_quota("q", "JDoe", 3).unwrap());
 
-        assert_eq!(fixture.count("q"), 3);
-        assert_eq!(
-            reason(fixture.issue("JDOE", TokenType::Service)),
-            "QUOTA_EXCEEDED"
-        );
-    }
+    assert_eq!(fixture.count("q"), 3);
+    assert_eq!(
+        reason(fixture.issue("JDOE", TokenType::Service)),
+        "QUOTA_EXCEEDED"
+    );
 }
 
 #[test]
-fn a_quota_written_at_version_8_counts_every_spelling() {
+fn a_quota_written_after_the_upgrade_counts_every_spelling() {
     for is_rewritten in [false, true] {
         let mut fixture = Fixture::new();
         for name in [MAIL, ["Ann", "bob", "JD"]].concat() {
@@ -274,7 +286,7 @@ fn a_quota_written_at_version_8_counts_every_spelling() {
             fixture.write_quota("q", MAIL[0], 9).unwrap();
         }
 
-        fixture.raise(ClusterVersion::V8);
+        fixture.upgrade();
         fixture.write_quota("q", MAIL[0], 4).unwrap();
         fixture.log_in(MAIL[2]);
         assert_eq!(fixture.count("q"), 4);
@@ -292,7 +304,7 @@ fn older_quotas_for_two_spellings_stay_writable_but_a_third_is_rejected() {
     fixture.write_quota("one", "JDoe", 9).unwrap();
     fixture.write_quota("other", "JDOE", 9).unwrap();
 
-    fixture.raise(ClusterVersion::V8);
+    fixture.upgrade();
     assert!(fixture.write_quota("third", "jdoe", 9).is_err());
     fixture.write_quota("other", "JDOE", 8).unwrap();
     fixture.log_in("jdoe");
@@ -305,7 +317,7 @@ fn a_repeated_listing_finds_a_spelling_that_an_older_quota_has_added() {
     let mut fixture = Fixture::new();
     fixture.write_quota("q", "JDoe", 9).unwrap();
     fixture.log_in("jdoe/Admin");
-    fixture.raise(ClusterVersion::V8);
+    fixture.upgrade();
     assert_eq!(fixture.list("JDOE/admin", 10).len(), 1);
 
     fixture.log_in("jdoe");

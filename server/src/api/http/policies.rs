@@ -10,7 +10,7 @@ use tenure_backends::{
     },
     unsupported::Unsupported,
 };
-use tenure_core::types::{ClusterVersion, limits::PAGE_ROWS_MAX};
+use tenure_core::types::limits::PAGE_ROWS_MAX;
 use tenure_proto::v1::{self, get_capabilities_request::Target};
 
 use super::{
@@ -44,14 +44,12 @@ const ALLOW_SLASHES: Field = Field::new(
     "allow_slashes_in_identity_templates",
     Bool,
     "Let an identity value with a slash fill a templated path.",
-)
-.since(ClusterVersion::V5);
+);
 const ALLOW_WILDCARDS: Field = Field::new(
     "allow_wildcards_in_identity_templates",
     Bool,
     "Let `*` and `+` in an identity value act as wildcards in a templated path.",
-)
-.since(ClusterVersion::V5);
+);
 const PATHS: Field = Field::new("paths", StringList, "Paths to check.")
     .legacy(&["path"])
     .required()

@@ -5,8 +5,6 @@ use tenure_backends::fields::{
     FieldKind::{Bool, Number, Statements, Text},
 };
 
-use tenure_core::types::ClusterVersion;
-
 use super::key_fields::{KEY, PGP_KEYS, SECRET_SHARES, SECRET_THRESHOLD, STORED_SHARES};
 
 /// The query parameters of `sys/health`.
@@ -88,14 +86,12 @@ pub mod unseal {
         "Discard the shares that were submitted from the caller's address, instead of submitting \
      one.",
     );
-    pub const MIGRATE: Field = Field::new("migrate", Bool, "Authorize the pending seal migration.")
-        .since(ClusterVersion::V2);
+    pub const MIGRATE: Field = Field::new("migrate", Bool, "Authorize the pending seal migration.");
     pub const RECOVER: Field = Field::new(
         "recover",
         Bool,
         "Migrate to the configured seal with this recovery share, because the seal's key is lost.",
-    )
-    .since(ClusterVersion::V5);
+    );
 
     pub const ALL: &[Field] = &[KEY, RESET, MIGRATE, RECOVER];
 }

@@ -5,7 +5,6 @@ use tenure_backends::fields::{
     Field,
     FieldKind::{Bool, Choice, Duration, Map, Number, Statements, Text},
 };
-use tenure_core::types::ClusterVersion;
 
 pub const TOKEN: Field = Field::new("token", Text, "The token.")
     .compared_as(Comparison::TRIMMED)
@@ -127,8 +126,7 @@ pub mod create {
         "Attach the token to the entity with this alias at `auth/token`. Requires a role that \
      allows the alias.",
     )
-    .compared_as(Comparison::ANY_CASE)
-    .since(ClusterVersion::V4);
+    .compared_as(Comparison::ANY_CASE);
 
     pub const ALL: &[Field] = &[
         ID,

@@ -11,13 +11,7 @@ use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
 use tenure_backends::{SubscribeToEvents, Subscriber};
-use tenure_core::{
-    cluster_version::{self, ClusterVersion},
-    namespace,
-    request_error::RequestError,
-    token::Action,
-    types::NamespaceId,
-};
+use tenure_core::{namespace, token::Action, types::NamespaceId};
 use tonic::{Request, Status};
 
 use self::task::SubscriptionTask;
@@ -51,7 +45,7 @@ impl Streams {
         pipeline: &Arc<Pipeline>,
         request: Request<SubscribeRequest>,
     ) -> Result<EventStream, Status> {
-        pipeline.state.check_unsealed()?;
+        pipeline.state.check_serving()?;
         pipeline.admit(&request, request.get_ref())?;
         let context = Context::from_request(&request, CallOptions::default())?;
         let (sender, stream) = StreamSender::new(request.extensions().get().cloned())?;
@@ -99,10 +93,7 @@ impl Streams {
         if context.wrap.is_some() {
             return Err(wrap::wrapping_unsupported());
         }
-        // Before that version, no policy can allow an event.
         let view = scope.context.view;
-        cluster_version::require(view, ClusterVersion::V5, "subscribing to events")
-            .map_err(RequestError::from)?;
 
         let slot = self.admit_secret_stream(pipeline, scope)?;
         Ok((view.namespace().id(), view.revision(), slot))

@@ -12,12 +12,7 @@ use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
 use tenure_backends::WatchTarget;
-use tenure_core::{
-    cluster_version,
-    event::{self, SECRET_EVENTS_VERSION},
-    request_error::RequestError,
-    token::Action,
-};
+use tenure_core::{event, token::Action};
 use tenure_proto::v1;
 use tonic::{Request, Status};
 
@@ -43,7 +38,7 @@ impl Streams {
         pipeline: &Arc<Pipeline>,
         request: Request<v1::KvServiceWatchRequest>,
     ) -> Result<KvWatchStream, Status> {
-        pipeline.state.check_unsealed()?;
+        pipeline.state.check_serving()?;
         pipeline.admit(&request, request.get_ref())?;
         let context = Context::from_request(&request, CallOptions::default())?;
         let (sender, stream) = StreamSender::new(request.extensions().get().cloned())?;
@@ -105,8 +100,6 @@ impl Streams {
             return Err(wrap::wrapping_unsupported());
         }
         let view = scope.context.view;
-        cluster_version::require(view, SECRET_EVENTS_VERSION, "watching secrets")
-            .map_err(RequestError::from)?;
 
         if let Some(start) = request.start_revision {
             let after = start
@@ -114,7 +107,7 @@ impl Streams {
                 .ok_or_else(|| Error::invalid_argument("start_revision: must be at least 1"))?;
             // This view includes every revision that a client can have seen, so a later one must be
             // from another cluster.
-            let floor = event::resume_floor(view)?;
+            let floor = event::secret_resume_floor(view)?;
             if after < floor || after > view.revision() {
                 return Err(compacted(floor + 1));
             }

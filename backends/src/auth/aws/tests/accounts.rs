@@ -140,7 +140,7 @@ fn principals_of_other_accounts_are_looked_up_through_a_role() {
 }
 
 #[test]
-fn sts_role_must_be_in_its_account_and_needs_version_3() {
+fn sts_role_must_be_in_its_account() {
     let mut cluster = with_foreign_caller();
     for arn in [
         "",
@@ -152,11 +152,6 @@ fn sts_role_must_be_in_its_account_and_needs_version_3() {
             .unwrap_err();
         assert!(error.to_string().starts_with("sts_role: "), "{error}");
     }
-    cluster.store.set_cluster_version(ClusterVersion::V2);
-    let error = cluster
-        .write(STS_ROLE, json!({"sts_role": LOOKUP_ROLE}))
-        .unwrap_err();
-    assert!(error.to_string().contains("cluster version"), "{error}");
     assert!(!cluster.exists(STS_ROLE));
 }
 

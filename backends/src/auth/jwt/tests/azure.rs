@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, rc::Rc};
 
-use tenure_core::{token::ErrorKind, types::ClusterVersion};
+use tenure_core::token::ErrorKind;
 
 use super::{oidc::Fixture, *};
 use crate::limits::{JWT_DIRECTORY_ROUNDS_MAX, JWT_FETCHED_GROUPS_MAX};
@@ -171,7 +171,7 @@ fn jwt_login_gets_the_groups_of_its_subject_whoever_owns_the_access_token() {
 }
 
 #[test]
-fn invalid_settings_change_nothing_and_need_the_cluster_version() {
+fn invalid_settings_change_nothing() {
     let (mut fixture, _) = fixture(json!({}), two_groups);
     let cluster = &mut fixture.cluster;
     let before = cluster.read(CONFIG).unwrap();
@@ -194,8 +194,6 @@ fn invalid_settings_change_nothing_and_need_the_cluster_version() {
         assert_outcome(cluster.write(CONFIG, config(settings)), expected);
         assert_eq!(cluster.read(CONFIG).unwrap(), before);
     }
-    cluster.store.set_cluster_version(ClusterVersion::V4);
-    assert_outcome(cluster.write(CONFIG, config(stored)), "cluster version");
     cluster.write(CONFIG, config(json!({}))).unwrap();
     assert_eq!(cluster.read(CONFIG).unwrap()["provider_config"], json!({}));
 }

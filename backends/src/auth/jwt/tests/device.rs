@@ -2,8 +2,6 @@
 
 use std::{cell::RefCell, rc::Rc};
 
-use tenure_core::types::ClusterVersion;
-
 use super::{
     oidc::{Fixture, parse},
     *,
@@ -179,14 +177,6 @@ fn state_works_only_in_the_flow_that_the_role_allows() {
     assert_outcome(login.poll(&in_browser), USED);
     assert_outcome(login.fixture.send(Verb::Read, "callback", in_browser), USED);
     assert_eq!(login.device.borrow().token_requests, 0);
-
-    let cluster = &mut login.fixture.cluster;
-    cluster.store.set_cluster_version(ClusterVersion::V4);
-    let device = cluster.write(ROLE, json!({"callback_mode": "device"}));
-    assert_outcome(device, "cluster version");
-    let client = json!({"callback_mode": "client", "poll_interval": 3});
-    cluster.write(ROLE, client).unwrap();
-    assert!(cluster.read(ROLE).unwrap()["poll_interval"].is_null());
 }
 
 #[test]

@@ -10,7 +10,6 @@ use aws_lc_rs::{
     },
 };
 use base64::{Engine, engine::general_purpose};
-use tenure_core::types::ClusterVersion;
 
 use super::{
     CONFIG, LOGIN, NOW_SECONDS, claims, login_data, mock_api_server, new_cluster, signature,
@@ -113,20 +112,14 @@ fn every_key_in_an_entry_is_used_and_validated() {
 }
 
 #[test]
-fn key_types_that_older_nodes_skip_need_version_5() {
+fn keys_of_different_types_can_be_combined() {
     let p256 = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
     let p256 = to_pem(p256.public_key().as_der().unwrap().as_ref());
     let ed25519 = Ed25519KeyPair::generate().unwrap();
     let ed25519 = to_pem(ed25519.public_key().as_der().unwrap().as_ref());
     let mut cluster = new_cluster(8, json!({ "pem_keys": RSA_KEY }));
     for new_key in [key().1, ed25519] {
-        cluster.store.set_cluster_version(ClusterVersion::V4);
-        let old = json!({ "pem_keys": [RSA_KEY, EC_CERTIFICATE, p256] });
-        cluster.write(CONFIG, old).unwrap();
-        let new = json!({ "pem_keys": [RSA_KEY, format!("{p256}{new_key}")] });
-        let written = cluster.write(CONFIG, new.clone());
-        assert_eq!(reason(written), "CLUSTER_VERSION_TOO_LOW");
-        cluster.store.set_cluster_version(ClusterVersion::V5);
+        let new = json!({ "pem_keys": [RSA_KEY, EC_CERTIFICATE, format!("{p256}{new_key}")] });
         cluster.write(CONFIG, new).unwrap();
     }
 }

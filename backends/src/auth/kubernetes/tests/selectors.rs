@@ -1,7 +1,5 @@
 //! Tests of roles that select namespaces by label.
 
-use tenure_core::types::ClusterVersion;
-
 use super::*;
 
 const FIELD: &str = "bound_service_account_namespace_selector";
@@ -169,20 +167,6 @@ fn null_removes_the_selector() {
     cluster.write(ROLE_PATH, role).unwrap();
 
     assert_eq!(cluster.read(ROLE_PATH).unwrap()[FIELD], "");
-}
-
-#[test]
-fn a_selector_needs_cluster_version_7() {
-    let mut cluster = new_cluster(1, json!({ "kubernetes_host": "k8s" }));
-    cluster.store.set_cluster_version(ClusterVersion::V6);
-
-    let error = cluster
-        .write(ROLE_PATH, json!({ FIELD: TEAM_SHOP }))
-        .unwrap_err();
-    assert!(error.to_string().contains("cluster version 7"), "{error}");
-
-    // Terraform always sends the field.
-    cluster.write(ROLE_PATH, json!({ FIELD: "" })).unwrap();
 }
 
 /// Later releases must read these bytes as a role with a selector.

@@ -1,6 +1,6 @@
 //! Methods, enforcements and enrollment.
 
-use tenure_core::{state::BackendRows, types::ClusterVersion};
+use tenure_core::state::BackendRows;
 
 use super::*;
 
@@ -83,20 +83,6 @@ fn invalid_settings_are_rejected_by_name() {
     for provider in ["Duo", "Okta", "PingID"] {
         let path = format!("identity/mfa/method/{}", provider.to_lowercase());
         assert_rejected(&mut f, &path, json!({"secret_key": "k"}), provider);
-    }
-}
-
-#[test]
-fn nothing_is_stored_before_cluster_version_7() {
-    let mut cluster = TestCluster::new(1);
-    cluster.store.set_cluster_version(ClusterVersion::V6);
-
-    for (path, data) in [
-        (METHODS, json!({"issuer": "A"})),
-        (&format!("{ENFORCEMENTS}/e"), json!({})),
-    ] {
-        let result = cluster.write(path, data);
-        assert_eq!(reason(result), "CLUSTER_VERSION_TOO_LOW");
     }
 }
 

@@ -41,7 +41,7 @@ fn any_other_case_is_denied_in_both_forms_and_creates_nothing() {
         ("irem", "İrem"),
     ] {
         let mut f = Fixture::unenforced();
-        f.cluster.store.set_cluster_version(ClusterVersion::V7);
+        f.cluster.store.set_cluster_version(ClusterVersion::MINIMUM);
         let entity = f.add_alias(stored);
         f.enforce("one", json!({"identity_entity_ids": entity}));
         let entities = f.cluster.rows::<Entities>().len();

@@ -3,12 +3,7 @@
 
 use std::borrow::Cow;
 
-use tenure_core::{
-    cluster_version::{self, ClusterVersion},
-    lease::credential,
-    request_error::RequestError,
-    token::ErrorKind,
-};
+use tenure_core::{lease::credential, request_error::RequestError, token::ErrorKind};
 
 use super::{Connection, NO_POLICY, record::parse_plugin};
 use crate::{
@@ -25,7 +20,6 @@ use crate::{
         change::rotation_pending_error, settings, static_role, unsupported, username,
     },
     x509::pem,
-    x509::{pinning, rollback},
 };
 
 pub(crate) const FIELDS: &[Field] = joined!(
@@ -50,42 +44,6 @@ pub(crate) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     Ok(connection.ok_or(NOT_FOUND)?.to_reply())
 }
 
-/// Rejects new settings with which release 0.2.0 cannot connect, until cluster version 5. That release
-/// could not revoke the connection's users.
-fn check_rollback(
-    request: &Request<'_>,
-    connection: &Connection,
-    old_url: &str,
-) -> Result<(), RequestError> {
-    let require =
-        |feature| cluster_version::require(request.context.view, ClusterVersion::V5, feature);
-    let fields = Connection::FIELD;
-    let plugin = connection.plugin();
-
-    let mut parameters = connection.url.split(['?', '&', ' ']);
-    let is_new_syntax = parameters.any(|parameter| parameter.starts_with("database="))
-        || (plugin.url_warning)(&connection.url).is_some();
-    if is_new_syntax && connection.url != old_url {
-        require("a connection_url with database= or a parameter without a value")?;
-    }
-
-    let pem_fields = [
-        fields.tls_ca,
-        fields.tls_certificate,
-        fields.tls_certificate_key,
-    ];
-    if !pem_fields.iter().any(|field| request.is_given(field)) {
-        return Ok(());
-    }
-
-    let is_mysql = plugin.supports(fields.tls_certificate_key.name);
-    let texts = [&connection.tls_ca, &connection.tls_certificate];
-    if is_mysql && texts.iter().any(|text| text.contains('\u{feff}')) {
-        require("a byte order mark in the certificates of a MySQL connection")?;
-    }
-    rollback::check_client_certificate(request, &connection.tls_certificate)
-}
-
 /// Rejects a damaged certificate in the request, which a connection would skip.
 fn check_certificates(request: &Request<'_>, connection: &Connection) -> Result<(), RequestError> {
     let fields = Connection::FIELD;
@@ -108,7 +66,6 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let fields = Connection::FIELD;
     let mut connection = load_or_default(request, name)?;
     let old_url = connection.url.clone();
-    let old_ca = connection.tls_ca.clone();
     let old_target = connection.target();
     let old_user = connection.username.clone();
 
@@ -121,8 +78,6 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     connection.update(request)?;
     connection.check_template(request)?;
     check_certificates(request, &connection)?;
-    check_rollback(request, &connection, &old_url)?;
-    pinning::check(request, &connection.tls_ca, &old_ca)?;
     let mut warnings = Vec::from_iter(connection.update_pool_size(request)?);
 
     let changes_user = old_user != connection.username;
@@ -146,7 +101,7 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         test_connection(request, connection.server(request, name))?;
     }
 
-    warnings.extend(settings::update(&mut connection.settings, request)?);
+    settings::update(&mut connection.settings, request)?;
     warnings.extend(connection.plugin_warnings(request, &ignored_fields));
 
     // A changed URL may also change the admin, because the URL can contain a user name.
@@ -298,12 +253,7 @@ impl Connection {
         let size = u32::try_from(requested).ok();
         let size = size.filter(|size| *size <= DATABASE_CONNECTIONS_MAX);
         self.connections_max = size.unwrap_or(DATABASE_CONNECTIONS_MAX);
-        let is_storable = cluster_version::is_at_least(request.context.view, ClusterVersion::V5);
-        self.requested_connections_max = if size.is_none() && is_storable {
-            requested
-        } else {
-            0
-        };
+        self.requested_connections_max = if size.is_none() { requested } else { 0 };
         Ok(size.is_none().then(|| {
             let field = Self::FIELD.max_open_connections.name;
             format!("{field}: Tenure opens at most {DATABASE_CONNECTIONS_MAX} connections")

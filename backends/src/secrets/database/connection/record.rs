@@ -1,7 +1,7 @@
 //! The settings of a connection. [`crate::declare`] explains the syntax of `record!`.
 
 use serde_json::{Value, json};
-use tenure_core::{cluster_version, request_error::RequestError};
+use tenure_core::request_error::RequestError;
 
 use crate::{
     Comparison, Content,
@@ -98,11 +98,10 @@ record! {
         /// The rotation in progress, if any.
         #[prost(message, optional, tag = 13)]
         pub password_change: Option<PasswordChange>;
-        /// Vault settings that are stored but have no effect. Empty before cluster version 2.
+        /// Vault settings that are stored but have no effect.
         #[prost(btree_map = "string, string", tag = 15)]
         pub settings: Settings;
-        /// A `max_open_connections` that was capped, as written. Otherwise 0, as it is before
-        /// cluster version 5.
+        /// A `max_open_connections` that was capped, as written. Otherwise 0.
         #[prost(sint64, tag = 18)]
         pub requested_connections_max: i64;
     }
@@ -117,13 +116,8 @@ impl Record for Connection {
 /// Returns the stored form of `plugin_name`, which is empty for the default plugin (PostgreSQL).
 pub(super) fn parse_plugin(request: &Request<'_>, field: &Field) -> Parsed<String> {
     match request.text(field)?.filter(|name| !name.is_empty()) {
-        None => Ok(None),
         Some(name) if name == plugins::DEFAULT.name => Ok(Some(String::new())),
-        Some(name) => {
-            let version = Plugin::named(&name).available_since;
-            cluster_version::require(request.context.view, version, "this plugin_name")?;
-            Ok(Some(name))
-        }
+        name => Ok(name),
     }
 }
 

@@ -4,8 +4,6 @@
 mod mysql;
 mod postgres;
 
-use tenure_core::types::ClusterVersion;
-
 use crate::NodeResource;
 
 /// Register a new type of database here.
@@ -54,8 +52,6 @@ pub struct Plugin {
     pub name: &'static str,
     /// The name of the driver. Several plugins can share one.
     pub driver: &'static str,
-    /// The cluster version from which every node has the plugin, and so can revoke its users.
-    pub available_since: ClusterVersion,
     /// The format of the URL.
     pub url_syntax: UrlSyntax,
     /// The plugin-specific connection fields that this plugin supports.

@@ -1,8 +1,6 @@
 //! MySQL and MariaDB: their rules for user names, and the redaction and comparison of their
 //! connection strings.
 
-use tenure_core::types::ClusterVersion;
-
 use super::{Plugin, UrlSyntax};
 use crate::{
     NodeResource,
@@ -13,7 +11,6 @@ use crate::{
 pub(super) const PLUGIN: Plugin = Plugin {
     name: MYSQL_PLUGIN,
     driver: MYSQL_PLUGIN,
-    available_since: ClusterVersion::V3,
     url_syntax: UrlSyntax::Mysql,
     specific_fields: &["tls_certificate_key", "tls_server_name", "tls_skip_verify"],
     username_template: r#"{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 10) (.RoleName | truncate 10) (random 20) (unix_time) | truncate 32 }}"#,

@@ -1,7 +1,5 @@
 //! PostgreSQL: its rules for user names, and the parsing and redaction of its connection strings.
 
-use tenure_core::types::ClusterVersion;
-
 use super::{Plugin, UrlSyntax};
 use crate::{
     NodeResource,
@@ -12,7 +10,6 @@ use crate::{
 pub(super) const PLUGIN: Plugin = Plugin {
     name: POSTGRESQL_PLUGIN,
     driver: POSTGRESQL_PLUGIN,
-    available_since: ClusterVersion::V1,
     url_syntax: UrlSyntax::Postgres,
     specific_fields: &["password_authentication"],
     username_template: r#"{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time) | truncate 63 }}"#,

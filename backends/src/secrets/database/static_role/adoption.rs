@@ -43,7 +43,6 @@ impl StaticRole {
             return Ok(None);
         };
 
-        request.require_version(&field)?;
         let password = password.expose();
         if password.len() > ADOPTED_PASSWORD_BYTES_MAX {
             let problem = format!("must be at most {ADOPTED_PASSWORD_BYTES_MAX} bytes");

@@ -1,12 +1,6 @@
 //! Starts an attempt to rotate a static role's password, and records its result.
 
-use tenure_core::{
-    cluster_version::is_at_least,
-    random::Random,
-    request_error::RequestError,
-    state::Txn,
-    types::{ClusterVersion, UnixMillis},
-};
+use tenure_core::{random::Random, request_error::RequestError, state::Txn, types::UnixMillis};
 
 use super::StaticRole;
 use crate::{
@@ -35,7 +29,7 @@ impl StaticRole {
         self.check_connection(name, connection)?;
 
         let now = scope.context.now;
-        if self.pending_since_ms == 0 && is_at_least(scope.context.view, ClusterVersion::V9) {
+        if self.pending_since_ms == 0 {
             self.pending_since_ms = now.get();
         }
 
@@ -118,9 +112,9 @@ impl StaticRole {
 
     /// Stores the cause of a failure, and returns whether the record changed. Drivers remove
     /// passwords from their errors.
-    pub fn set_error(&mut self, scope: &Scope<'_>, error: &str) -> bool {
+    pub fn set_error(&mut self, error: &str) -> bool {
         let error = &error[..error.floor_char_boundary(ROTATION_ERROR_BYTES_MAX)];
-        if self.last_error == error || !is_at_least(scope.context.view, ClusterVersion::V9) {
+        if self.last_error == error {
             return false;
         }
 

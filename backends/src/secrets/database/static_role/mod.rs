@@ -11,7 +11,7 @@ mod users;
 #[cfg(test)]
 mod tests;
 
-use tenure_core::types::{ClusterVersion, UnixMillis};
+use tenure_core::types::UnixMillis;
 
 pub(super) use self::{
     endpoints::{FIELDS, READ_FIELDS, credentials, delete, exists, list, read, rotate, write},
@@ -42,7 +42,7 @@ record! {
         /// Second existing user with the same privileges. Each rotation then sets the password of
         /// the user that is not served, and switches to it. It can be added later, but not changed.
         #[prost(string, tag = 17)]
-        alternate_username: String = Text.compared_as(LIKE_USERNAME).since(ClusterVersion::V9), omit_if_empty();
+        alternate_username: String = Text.compared_as(LIKE_USERNAME), omit_if_empty();
         /// Interval between password rotations. Must be at least 5 seconds. Replaces
         /// `rotation_schedule`.
         #[prost(uint64, tag = 4)]
@@ -53,20 +53,20 @@ record! {
         /// at its next occurrence. Restarts, failovers, identical writes and `rotate-role` do not
         /// move an occurrence. A connection rotates one role at a time.
         #[prost(string, tag = 14)]
-        rotation_schedule: String = Text.since(ClusterVersion::V9), check(schedule::check), omit_if_empty();
+        rotation_schedule: String = Text, check(schedule::check), omit_if_empty();
         /// How late a rotation of the schedule may start. A later one waits for the next
         /// occurrence. Must be at least one hour, or 0 for no limit.
         #[prost(uint64, tag = 15)]
-        rotation_window: u64 = Duration.since(ClusterVersion::V9), omit_if_empty();
+        rotation_window: u64 = Duration, omit_if_empty();
         /// Whether the password is rotated only on request. No period or schedule is then required,
         /// and credentials have no `ttl`. When you set it back to false, a schedule waits for its
         /// next occurrence, but an elapsed period causes a rotation at once.
         #[prost(bool, tag = 11)]
-        disable_automated_rotation: bool = Bool.since(ClusterVersion::V9), omit_if_empty();
+        disable_automated_rotation: bool = Bool, omit_if_empty();
         /// Whether a new role adopts the user's current password instead of rotating it. Requires
         /// `password`, which implies it. It has no effect on an existing role.
         #[prost(bool, tag = 12)]
-        skip_import_rotation: bool = Bool.since(ClusterVersion::V9), omit_if_empty();
+        skip_import_rotation: bool = Bool, omit_if_empty();
         /// Statements that set the password, with the placeholders {{name}} and {{password}}.
         /// Defaults to ALTER ROLE or ALTER USER.
         #[prost(string, repeated, tag = 3)]
@@ -80,7 +80,7 @@ record! {
     inputs {
         /// The user's current password, which a new role adopts. It is not verified. It can be
         /// corrected until Tenure first rotates it, and is ignored afterwards.
-        password = Text.secret().write_only().ignored_if_empty().since(ClusterVersion::V9);
+        password = Text.secret().write_only().ignored_if_empty();
         /// Type of credential. Only "password" is supported.
         credential_type = Choice(&["password"]).default(r#""password""#);
     }
@@ -93,10 +93,10 @@ record! {
         pub last_rotation_ms: u64;
         #[prost(message, optional, tag = 7)]
         pub change: Option<PasswordChange>;
-        /// Why the last rotation failed, or empty if it succeeded. Stored from cluster version 9.
+        /// Why the last rotation failed, or empty if it succeeded.
         #[prost(string, tag = 9)]
         last_error: String;
-        /// When the unfinished rotation began, or 0. Stored from cluster version 9.
+        /// When the unfinished rotation began, or 0.
         #[prost(uint64, tag = 10)]
         pending_since_ms: u64;
         /// Whether the password was adopted, and no rotation has completed since.

@@ -123,7 +123,7 @@ fn copy(
     txn.insert::<KvMetadatas>(barrier, &key, &secret.record, request.random)?;
 
     let scheduled = scheduled_deletions(versions, context.now);
-    reschedule_deletions(context.view, txn, new_path, &[], &scheduled);
+    reschedule_deletions(txn, new_path, &[], &scheduled);
 
     // The versions come last, so that each check covers all writes, and a history of a gigabyte is
     // rejected before it is in memory.

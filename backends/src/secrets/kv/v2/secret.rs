@@ -164,7 +164,7 @@ impl VersionedSecret {
         let after = &scheduled_deletions(&self.record.versions, context.now);
         if before != after {
             let path = secret_path(request);
-            reschedule_deletions(context.view, &mut request.txn, &path, before, after);
+            reschedule_deletions(&mut request.txn, &path, before, after);
         }
         record_change(request, operation, versions, self.record.current)?;
         Ok(self.write_metadata(context.view, &mut request.txn, request.random)?)
@@ -206,10 +206,9 @@ impl VersionedSecret {
 
     /// Deletes the secret and all of its versions.
     pub(super) fn delete(&self, request: &mut Request<'_>) -> Result<(), RequestError> {
-        let view = request.context.view;
         let path = secret_path(request);
         let txn = &mut request.txn;
-        reschedule_deletions(view, txn, &path, &self.scheduled, &[]);
+        reschedule_deletions(txn, &path, &self.scheduled, &[]);
         txn.delete::<Secrets>(&self.key);
         txn.delete::<KvMetadatas>(&self.key);
         for info in self.record.versions.iter().filter(|info| !info.destroyed) {

@@ -246,13 +246,8 @@ fn export_requires_exportable_key() {
 }
 
 #[test]
-fn the_cache_size_is_stored_once_the_cluster_version_allows_it() {
-    use tenure_core::types::ClusterVersion;
+fn the_cache_size_is_stored() {
     let mut cluster = transit_cluster(6);
-    cluster.store.set_cluster_version(ClusterVersion::V4);
-    let too_early = cluster.write("t/cache-config", json!({"size": 500}));
-    assert_eq!(reason(too_early), "CLUSTER_VERSION_TOO_LOW");
-    cluster.store.set_cluster_version(ClusterVersion::V5);
     assert_eq!(cluster.read("t/cache-config").unwrap(), json!({"size": 0}));
     cluster
         .write("t/cache-config", json!({"size": 10}))

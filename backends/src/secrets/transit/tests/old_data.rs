@@ -2,7 +2,6 @@
 //! OpenBao 2.7.2, and outputs that those servers produced with the keys.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use tenure_core::cluster_version::ClusterVersion;
 
 use super::*;
 
@@ -84,26 +83,5 @@ fn pkcs1_padding_needs_an_exportable_rsa_key() {
             .write(&format!("t/decrypt/{name}"), request)
             .unwrap_err();
         assert!(error.to_string().contains("exportable RSA key"), "{error}");
-    }
-}
-
-#[test]
-fn xchacha20_needs_cluster_version_4() {
-    let mut cluster = transit_cluster(4);
-    restore(&mut cluster);
-    let backup = cluster.read("t/backup/openbao-xchacha").unwrap();
-    cluster.store.set_cluster_version(ClusterVersion::V3);
-    let new = json!({"type": "xchacha20-poly1305"});
-    let upsert = json!({"type": "xchacha20-poly1305", "plaintext": HELLO});
-    for (path, request) in [
-        ("t/keys/a", new),
-        ("t/encrypt/a", upsert),
-        ("t/restore/a", backup),
-    ] {
-        let error = cluster.write(path, request).unwrap_err();
-        assert!(
-            error.to_string().contains("cluster-version raise"),
-            "{path}: {error}"
-        );
     }
 }

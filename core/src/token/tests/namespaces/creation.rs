@@ -4,7 +4,6 @@ use prost::Message;
 use tenure_proto::state::BatchToken;
 
 use super::*;
-use crate::types::ClusterVersion;
 
 #[test]
 fn creation_in_a_descendant_requires_sudo_on_every_path() {
@@ -79,23 +78,24 @@ fn a_tenant_has_no_root_policy_and_no_custom_ids() {
 }
 
 #[test]
-fn a_tenants_batch_token_has_its_own_format_after_the_raise() {
+fn a_tenants_batch_token_has_its_own_format() {
     let (mut cluster, [root, shop, eu, _]) = tenants();
 
-    for (version, tenant, format) in [
-        (ClusterVersion::V8, &shop, 1),
-        (ClusterVersion::V9, &root, 1),
-        (ClusterVersion::V9, &shop, 2),
-        (ClusterVersion::V9, &eu, 2),
-    ] {
-        cluster.store.set_cluster_version(version);
+    for (tenant, format) in [(&root, 1), (&shop, 2), (&eu, 2)] {
         let token = tenant.log_in(&mut cluster, TokenType::Batch).id;
 
         let sealed = token.sealed_batch().unwrap();
         let plain = cluster.barrier.batch().open(&sealed).unwrap();
-        assert_eq!(BatchToken::decode(plain.as_slice()).unwrap().format, format);
-
-        cluster.store.set_cluster_version(ClusterVersion::V9);
+        let mut contents = BatchToken::decode(plain.as_slice()).unwrap();
+        assert_eq!(contents.format, format);
         assert!(cluster.is_valid(&token));
+
+        // At cluster version 8, every namespace used the first format.
+        contents.format = 1;
+        let sealed = cluster
+            .barrier
+            .batch()
+            .seal(&contents.encode_to_vec(), &mut cluster.random);
+        assert!(cluster.is_valid(&TokenId::from_batch(&sealed.unwrap()).unwrap()));
     }
 }

@@ -63,7 +63,7 @@ pub fn openapi_document(
     let mut document = Document::default();
     document.add_endpoints("", "system", routes::all());
     let help = "The endpoints under sys/ and auth/token/.";
-    document.add_tag("system".to_owned(), help, ClusterVersion::V1);
+    document.add_tag("system".to_owned(), help, ClusterVersion::MINIMUM);
 
     for (prefix, backend) in prefixes {
         let tag = backend_name(backend);

@@ -8,10 +8,7 @@ mod shared_rows;
 
 use std::{env, fmt::Write, fs, path::Path};
 
-use tenure_backends::{
-    fields::{Field, FieldKind},
-    help::released_version,
-};
+use tenure_backends::fields::{Field, FieldKind};
 
 use self::{placeholders::escape_placeholders, shared_rows::SharedRows};
 use super::{EndpointDescription, routes, schema::default_value};
@@ -161,7 +158,7 @@ fn help(field: &Field) -> String {
     for name in field.legacy_names {
         write!(help, " Deprecated name: `{name}`.").unwrap();
     }
-    if let Some(version) = released_version(field.min_cluster_version) {
+    if let Some(version) = field.min_cluster_version.above_minimum() {
         write!(help, " Requires cluster version {version}.").unwrap();
     }
     help

@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 use tenure_backends::{
     fields::{Commas, Field, FieldKind, TextFormat},
-    help::released_version,
     resource::Resource,
 };
 use tenure_core::types::ClusterVersion;
@@ -54,7 +53,7 @@ pub(super) fn query_parameters(fields: &[Field]) -> Vec<Value> {
 
 /// Records the cluster version that a field or backend needs, unless every cluster has it.
 pub(super) fn add_cluster_version(object: &mut Value, version: ClusterVersion) {
-    if let Some(version) = released_version(version) {
+    if let Some(version) = version.above_minimum() {
         object["x-tenure-cluster-version"] = version.get().into();
     }
 }

@@ -44,10 +44,7 @@ fn declarations_become_keywords_and_extensions() {
     let role = &body(&document, "/auth/token/roles/{role}")["properties"];
     assert_eq!(role["renewable"]["default"], true);
     assert_eq!(role["token_num_uses"]["x-tenure-restricts-access"], true);
-    assert_eq!(
-        role["allowed_entity_aliases"]["x-tenure-cluster-version"],
-        4
-    );
+    assert!(role["allowed_entity_aliases"]["x-tenure-cluster-version"].is_null());
     assert_eq!(role["period"]["deprecated"], true);
     assert_eq!(role["period"]["x-tenure-replaced-by"], "token_period");
     let keywords = Vec::from_iter(role["token_period"].as_object().unwrap().keys());

@@ -127,7 +127,7 @@ fn no_watch_of_secrets_skips_an_interruption() {
     let mut node = Node::with_events("");
     let mut txn = Txn::default();
     let change = SecretEvent::MountChanged(Namespace::ROOT, Path::parse("kv").unwrap());
-    event::record_secret_event(&View::root(&node.store, &node.barrier), &mut txn, change);
+    txn.emit_secret_event(change);
     node.commit(txn);
 
     let segment = node.create_segment::<SecretEvents>(0).unwrap();

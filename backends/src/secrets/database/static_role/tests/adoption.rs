@@ -232,13 +232,3 @@ fn a_final_line_break_causes_a_warning() {
 
     assert!(warnings[0].contains("line break"), "{warnings:?}");
 }
-
-#[test]
-fn adoption_and_manual_rotation_need_cluster_version_9() {
-    for fields in [
-        json!({"rotation_period": "1h", "skip_import_rotation": true, "password": "canary"}),
-        json!({"disable_automated_rotation": true}),
-    ] {
-        Fixture::empty().assert_too_new(fields);
-    }
-}

@@ -8,8 +8,10 @@ use tenure_core::{
     types::Secret,
 };
 
-use super::*;
-use crate::{database::DatabaseOutcome, follow_up::Rotation, record_rotation_error};
+use super::{super::StaticRole, *};
+use crate::{
+    database::DatabaseOutcome, follow_up::Rotation, record_rotation_error, records, request::Scope,
+};
 
 fn hourly() -> Fixture {
     Fixture::rotated(json!({"rotation_period": "1h"}))
@@ -197,12 +199,28 @@ fn a_role_that_is_no_longer_allowed_still_reports_its_pending_rotation() {
     assert!(error.contains("may still change"), "{error}");
 }
 
+/// Leaves a pending rotation as it was stored before cluster version 9, without its start and cause.
+fn interrupt_before_version_9(role: &mut Fixture) {
+    role.rotate(RotationOutcome::Pending);
+
+    let mount = role.cluster.rows::<Mounts>()[0].value[0].clone();
+    let name = role.target.name.as_str();
+    let rewritten = role.cluster.commit(|context, random| {
+        let mut record: StaticRole = Scope::for_mount(context, &mount).get(name)?.unwrap();
+        record.pending_since_ms = 0;
+        record.last_error.clear();
+
+        let mut txn = Txn::default();
+        records::write(context, (mount.id, name.into()), &record, &mut txn, random)?;
+        Ok::<_, RequestError>(Plan { txn, response: () })
+    });
+    rewritten.unwrap();
+}
+
 #[test]
 fn a_rotation_that_was_interrupted_before_an_upgrade_is_reported() {
     let mut role = hourly();
-    role.cluster.store.set_cluster_version(ClusterVersion::V8);
-    role.rotate(RotationOutcome::Pending);
-    role.cluster.store.set_cluster_version(ClusterVersion::V9);
+    interrupt_before_version_9(&mut role);
 
     for _ in 0..2 {
         role.wait(5 * MINUTE);
@@ -271,11 +289,10 @@ fn an_error_is_stored_once_and_only_while_a_rotation_is_due() {
 }
 
 #[test]
-fn below_cluster_version_9_a_failure_is_reported_but_not_stored() {
+fn an_older_rotation_is_reported_without_another_attempt() {
     let mut role = hourly();
-    role.cluster.store.set_cluster_version(ClusterVersion::V8);
+    interrupt_before_version_9(&mut role);
 
-    role.rotate(RotationOutcome::Pending);
     role.wait(ATTEMPT + 5 * MINUTE);
 
     assert!(role.is_reported());

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tenure_core::{
     request_error::RequestError,
     state::Mounts,
-    types::{ClusterVersion, UnixMillis, limits::CREDENTIAL_ISSUE_MS_MAX},
+    types::{UnixMillis, limits::CREDENTIAL_ISSUE_MS_MAX},
 };
 
 use crate::{
@@ -75,16 +75,6 @@ impl Fixture {
 
         assert!(error.starts_with(expected), "{error}");
         assert!(*self.cluster.store.records() == before, "{error}");
-    }
-
-    /// Checks that a write needs cluster version 9.
-    #[track_caller]
-    fn assert_too_new(&mut self, fields: Value) {
-        self.cluster.store.set_cluster_version(ClusterVersion::V8);
-
-        let error = self.write(fields).err().unwrap().to_string();
-
-        assert!(error.contains("cluster version 9"), "{error}");
     }
 
     fn read(&mut self) -> Value {

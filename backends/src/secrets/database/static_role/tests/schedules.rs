@@ -171,8 +171,3 @@ fn invalid_timing_changes_nothing() {
         daily().assert_rejects(fields, expected);
     }
 }
-
-#[test]
-fn a_schedule_needs_cluster_version_9() {
-    Fixture::empty().assert_too_new(json!({"rotation_schedule": DAILY}));
-}

@@ -199,13 +199,6 @@ fn statements_with_a_literal_user_are_rejected() {
 }
 
 #[test]
-fn a_second_user_needs_cluster_version_9() {
-    let mut role = Fixture::rotated(json!({"rotation_period": "1h"}));
-
-    role.assert_too_new(json!({"alternate_username": "green"}));
-}
-
-#[test]
 fn a_policy_that_restricts_the_user_also_restricts_the_second_one() {
     for (rule, user, is_allowed) in [
         (

@@ -1,14 +1,10 @@
 use tenure_core::{
-    cluster_version::ClusterVersion,
     lease::credential::{self, ChangeOutcome},
-    state::{CredentialQueue, Credentials, View},
+    state::{CredentialQueue, Credentials},
 };
 
 use super::*;
-use crate::{
-    CredentialRevocation, MountKind, check_cluster_version, credential_revocation,
-    revoke_local_credentials,
-};
+use crate::{CredentialRevocation, credential_revocation, revoke_local_credentials};
 
 #[test]
 fn revoking_again_keeps_the_first_time() {
@@ -172,19 +168,6 @@ fn end_of_lease_revokes_a_certificate_that_is_still_valid() {
     cluster.advance_seconds(HOUR);
     end_leases(cluster);
     assert_eq!(listed(cluster, "a"), sorted([&first, &second, &revoked]));
-}
-
-#[test]
-fn mounting_needs_cluster_version_4() {
-    let mut cluster = TestCluster::new(1);
-    let mut check = |version, name| {
-        cluster.store.set_cluster_version(version);
-        let view = View::root(&cluster.store, &cluster.barrier);
-        reason(check_cluster_version(&view, MountKind::Secrets, name))
-    };
-    assert_eq!(check(ClusterVersion::V3, "pki"), "CLUSTER_VERSION_TOO_LOW");
-    assert_eq!(check(ClusterVersion::V3, "kv"), "OK");
-    assert_eq!(check(ClusterVersion::V4, "pki"), "OK");
 }
 
 #[test]

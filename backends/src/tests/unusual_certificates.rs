@@ -1,10 +1,9 @@
-//! Checks that values which release 0.2.0 cannot use are rejected until cluster version 5.
+//! Checks that every backend accepts unusual certificates, PEM layouts and OIDs.
 
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, IsCa, KeyPair,
     date_time_ymd,
 };
-use tenure_core::types::ClusterVersion;
 
 use crate::{
     auth, secrets,
@@ -31,7 +30,7 @@ fn as_version_1(text: &str) -> String {
 }
 
 #[test]
-fn newly_accepted_values_need_version_5() {
+fn unusual_values_are_accepted() {
     let mut cluster = TestCluster::new(1);
     cluster.mount("auth/cert", &auth::cert::BACKEND);
     cluster.mount("auth/jwt", &auth::jwt::JWT);
@@ -77,33 +76,26 @@ fn newly_accepted_values_need_version_5() {
         "database/config/m",
         connection("mysql-database-plugin", "tcp(db)/"),
     );
-    let rows: [(_, &str, &str, &str); 14] = [
-        (&cert, "certificate", &plain, &spaced),
-        (&cert, "certificate", &plain, &ancient),
-        (&cert, "certificate", &plain, &long_path),
-        (&cert, "ocsp_ca_certificates", &plain, &spaced),
-        (&cert, "allowed_metadata_extensions", "1.2.3", uuid),
-        (&cert, "allowed_metadata_extensions", "1.2.3", "1.02.3"),
-        (&cert, "required_extensions", "1.2.3:*", &uuid_pattern),
-        (&jwt, "jwt_validation_pubkeys", &plain, &spaced),
-        (&jwt, "jwt_validation_pubkeys", &plain, &ancient),
-        (&kubernetes, "pem_keys", &plain, &spaced),
-        (&pki, "pem_bundle", &spaced, &long_path),
-        (&root, "max_path_length", "255", "256"),
-        (&postgres, "tls_certificate", &plain, &version_1),
-        (&mysql, "tls_ca", &plain, &marked),
+    let rows: [(_, &str, &str); 14] = [
+        (&cert, "certificate", &spaced),
+        (&cert, "certificate", &ancient),
+        (&cert, "certificate", &long_path),
+        (&cert, "ocsp_ca_certificates", &spaced),
+        (&cert, "allowed_metadata_extensions", uuid),
+        (&cert, "allowed_metadata_extensions", "1.02.3"),
+        (&cert, "required_extensions", &uuid_pattern),
+        (&jwt, "jwt_validation_pubkeys", &spaced),
+        (&jwt, "jwt_validation_pubkeys", &ancient),
+        (&kubernetes, "pem_keys", &spaced),
+        (&pki, "pem_bundle", &long_path),
+        (&root, "max_path_length", "256"),
+        (&postgres, "tls_certificate", &version_1),
+        (&mysql, "tls_ca", &marked),
     ];
-    for ((path, body), field, old, new) in rows {
-        for (version, value, expected) in [
-            (ClusterVersion::V4, old, "OK"),
-            (ClusterVersion::V4, new, "CLUSTER_VERSION_TOO_LOW"),
-            (ClusterVersion::V5, new, "OK"),
-        ] {
-            let mut body = body.clone();
-            body[field] = value.into();
-            cluster.store.set_cluster_version(version);
-            let written = cluster.write(path, body);
-            assert_eq!(reason(written), expected, "{path} {field} at {version}");
-        }
+
+    for ((path, body), field, value) in rows {
+        let mut body = body.clone();
+        body[field] = value.into();
+        assert_eq!(reason(cluster.write(path, body)), "OK", "{path} {field}");
     }
 }
