@@ -1,4 +1,4 @@
-"""The external programs that the fixture generator needs: a C compiler, PostgreSQL and GnuPG."""
+"""A seal stanza and the external programs that the fixture generator needs: a C compiler, PostgreSQL and GnuPG."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from launcher import check
 from nodes import TIMEOUT_SECONDS, wait_for
 
 NOBODY = 65534
+STATIC_SEAL = f'seal "static" {{\n  current_key_id = "a"\n  current_key = "{"07" * 32}"\n}}\n'
 
 
 def run(*command: str | Path, **options: Any) -> bytes:

@@ -48,10 +48,9 @@ class OldClients:
     def check(self, node: Node) -> None:
         """Runs every client against a node of a cluster whose version has been raised."""
         self.check_cli(node)
-        self.check_newer_snapshot(node)
+        self.save_snapshot(node)
         self.check_agent(node)
-        if self.release.has_python_sdk:
-            self.check_python_sdk(node)
+        self.check_python_sdk(node)
 
     def cli(self, node: Node, command: str, *arguments: str | Path) -> str:
         """Runs a command that must succeed, and returns its output."""
@@ -104,16 +103,6 @@ class OldClients:
         granted = self.cli(node, "lease grant -format=json -ttl=1h workers/old-cli")
         for command in ("lease renew", "lease lookup", "lease revoke"):
             self.cli(node, command, json.loads(granted)["lease_id"])
-
-    def check_newer_snapshot(self, node: Node) -> None:
-        """A CLI that cannot save the snapshot must say why, and leave no file behind."""
-        if self.release.saves_newer_snapshots:
-            self.save_snapshot(node)
-            return
-        file = self.directory / "newer.snap"
-        result = node.cli("operator", "raft", "snapshot", "save", str(file), binary=self.binary)
-        check(result.returncode != 0 and "use a newer" in result.stderr, f"old CLI: {result}")
-        check(not list(self.directory.glob("newer.snap*")), "the old CLI left a snapshot behind")
 
     @staticmethod
     def approle(node: Node) -> tuple[str, str]:

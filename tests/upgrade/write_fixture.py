@@ -25,12 +25,11 @@ from typing import Any
 
 import fixture_content as content
 from fixture_content import Recorder
-from fixture_tools import PgpKey, postgres, shifted_clock
+from fixture_tools import STATIC_SEAL, PgpKey, postgres, shifted_clock
 from launcher import CheckFailed, check
 from nodes import Node, wait_for
 
 FIXTURES = Path(__file__).parent / "fixtures"
-STATIC_SEAL = f'seal "static" {{\n  current_key_id = "a"\n  current_key = "{"07" * 32}"\n}}\n'
 
 # Table IDs, from core/src/state/mod.rs.
 TOMBSTONES, ORPHAN_MARKERS, PREFIX_TOMBSTONES, CLEANUP_QUEUE = 19, 20, 25, 53
