@@ -6,7 +6,7 @@ mod join_after_rekey;
 pub mod keys;
 pub mod migration;
 mod pgp;
-mod recovery_unseal;
+pub mod recovery_unseal;
 mod self_init;
 mod shamir;
 pub mod transit;

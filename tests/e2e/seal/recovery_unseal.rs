@@ -34,7 +34,7 @@ async fn enable(cluster: &ServerCluster) -> TestResult {
 }
 
 /// Submits a quorum of shares with `recover`, and returns the last status.
-async fn recover(cluster: &ServerCluster, index: usize) -> Result<SealStatus, Error> {
+pub async fn recover(cluster: &ServerCluster, index: usize) -> Result<SealStatus, Error> {
     let client = cluster.nodes[index].client().with_deadline(WAIT_TIMEOUT);
     let mut status = SealStatus::default();
     for share in cluster.keys().unwrap().quorum() {

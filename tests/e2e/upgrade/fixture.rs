@@ -58,6 +58,16 @@ impl Fixture {
         Some(hex::decode(self.manifest[name].as_str()?).unwrap())
     }
 
+    /// Returns the cluster version at which the fixture was written.
+    pub fn cluster_version(&self) -> u32 {
+        self.manifest["cluster_version"].as_u64().unwrap().try_into().unwrap()
+    }
+
+    /// Returns the seal stanza, which is empty for a Shamir seal.
+    pub fn seal(&self) -> &str {
+        self.manifest["seal"].as_str().unwrap_or("")
+    }
+
     fn root_token(&self) -> &str {
         self.manifest["root_token"].as_str().unwrap()
     }
@@ -69,7 +79,7 @@ impl Fixture {
         options.tls = false;
         options.file_storage = self.file_storage;
         options.adjustable_clocks = true;
-        options.extra_config = self.manifest["seal"].as_str().unwrap_or("").to_owned();
+        options.extra_config = self.seal().to_owned();
         let (dir, logs) = (scenario.dir(), scenario.logs());
         let (dir, logs) = (dir.join(&self.name), logs.join(&self.name));
         let cluster = ServerCluster::spawn(&dir, &logs, options).await?;
@@ -86,9 +96,19 @@ impl Fixture {
         Ok(())
     }
 
-    /// Starts a node on a copy of the fixture's data directory.
+    /// Starts and unseals a node on a copy of the fixture's data directory.
     pub async fn open_data_directory(&self, scenario: &Scenario) -> TestResult<ServerCluster> {
+        let mut cluster = self.copy_data_directory(scenario).await?;
+        cluster.restart(0).await?;
+        unseal(&cluster).await?;
+        Ok(cluster)
+    }
+
+    /// Returns a stopped node with a copy of the fixture's data directory, which nothing has opened.
+    pub async fn copy_data_directory(&self, scenario: &Scenario) -> TestResult<ServerCluster> {
         let mut cluster = self.spawn(scenario).await?;
+        cluster.keys = Some(self.keys());
+
         let node = cluster.node_mut(0)?;
         node.kill();
         fs::remove_dir_all(&node.data)?;
@@ -97,8 +117,6 @@ impl Fixture {
         tar.arg("-xmzf").arg(self.directory.join("data.tar.gz"));
         let status = tar.arg("-C").arg(&node.data).status()?;
         ensure!(status.success(), "tar: {status}");
-        cluster.restart(0).await?;
-        self.unseal(&mut cluster).await?;
         Ok(cluster)
     }
 
@@ -119,24 +137,16 @@ impl Fixture {
         let (path, snapshot) = ("/v1/sys/storage/raft/snapshot-force", self.snapshot());
         let restored = http.with_token(&root).upload("POST", path, &snapshot).await?;
         restored.must_be(204)?;
-        self.unseal(&mut cluster).await?;
+        cluster.keys = Some(self.keys());
+        unseal(&cluster).await?;
         Ok(cluster)
     }
 
-    async fn unseal(&self, cluster: &mut ServerCluster) -> TestResult {
-        cluster.keys = Some(Keys {
-            shares: self
-                .key("unseal_key")
-                .or_else(|| self.key("recovery_key"))
-                .into_iter()
-                .collect(),
-            threshold: 1,
-            root: Secret::new(self.root_token()),
-        });
-        cluster.unseal(0).await?;
-        let node = cluster.node(0)?;
-        node.wait_health("tenure.active", Health::Serving).await?;
-        Ok(())
+    /// Returns the fixture's only share, which is also its quorum, and its root token.
+    fn keys(&self) -> Keys {
+        let share = self.key("unseal_key").or_else(|| self.key("recovery_key"));
+        let root = Secret::new(self.root_token());
+        Keys { shares: share.into_iter().collect(), threshold: 1, root }
     }
 
     /// Sends the fixture's requests in order, and reports every unexpected response.
@@ -168,6 +178,12 @@ impl Fixture {
         ensure!(failures.is_empty(), "{}", failures.join("\n"));
         Ok(())
     }
+}
+
+/// Unseals the only node, and waits until it is active.
+async fn unseal(cluster: &ServerCluster) -> TestResult {
+    cluster.unseal(0).await?;
+    Ok(cluster.node(0)?.wait_health("tenure.active", Health::Serving).await?)
 }
 
 /// Describes the first value of `expected` that `actual` lacks. Later releases may add fields.

@@ -1,14 +1,11 @@
-//! Compatibility with earlier releases: their stored data, their interfaces, and the cluster
-//! version. `tests/upgrade/run` covers clusters in which old and new binaries run together.
+//! Compatibility with earlier releases: their stored data, and the cluster version.
+//! `tests/upgrade/run` covers clusters in which old and new binaries run together.
 
 mod cluster_version;
-mod events;
+mod first_unseal;
 pub(crate) mod fixture;
-mod interfaces;
-mod namespaces;
 mod newer_snapshot;
-mod released_sdk;
+mod secret_events;
 mod state_check;
 mod stored_data;
 mod tables;
-mod watch;

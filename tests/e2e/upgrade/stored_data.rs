@@ -17,9 +17,9 @@ fn data_directories_of_every_release_open() {
     run(async |scenario| {
         for_each_fixture(async |fixture| {
             let cluster = fixture.open_data_directory(scenario).await?;
-            // Starting a new binary must not raise the version.
-            let version = fixture.manifest["cluster_version"].as_u64();
-            check(fixture, &cluster, version.unwrap()).await
+            // Only an operator raises the version past the minimum.
+            let version = fixture.cluster_version().max(ClusterVersion::MINIMUM.get());
+            check(fixture, &cluster, version).await
         })
         .await
     });
@@ -31,7 +31,7 @@ fn snapshots_of_every_release_restore() {
     run(async |scenario| {
         for_each_fixture(async |fixture| {
             let cluster = fixture.restore_snapshot(scenario).await?;
-            check(fixture, &cluster, ClusterVersion::CURRENT.get().into()).await
+            check(fixture, &cluster, ClusterVersion::CURRENT.get()).await
         })
         .await
     });
@@ -46,7 +46,7 @@ fn file_storage_opens_and_upgrades_the_directory_of_a_release() {
         let cluster = fixture.open_data_directory(scenario).await?;
         cluster.client()?.raise_cluster_version().await?;
 
-        check(&fixture, &cluster, ClusterVersion::CURRENT.get().into()).await
+        check(&fixture, &cluster, ClusterVersion::CURRENT.get()).await
     });
 }
 
@@ -60,7 +60,7 @@ fn file_storage_with_auto_unseal_restores_the_snapshot_of_a_release() {
         cluster.restart(0).await?;
         cluster.wait_active().await?;
 
-        check(&fixture, &cluster, ClusterVersion::CURRENT.get().into()).await
+        check(&fixture, &cluster, ClusterVersion::CURRENT.get()).await
     });
 }
 
@@ -76,11 +76,14 @@ async fn for_each_fixture(test: impl AsyncFn(&Fixture) -> TestResult) -> TestRes
     Ok(())
 }
 
-async fn check(fixture: &Fixture, cluster: &ServerCluster, version: u64) -> TestResult {
+/// Checks the cluster version, the fixture's recorded responses, and that its keys work.
+pub async fn check(fixture: &Fixture, cluster: &ServerCluster, version: u32) -> TestResult {
+    let found = cluster.members().await?.cluster_version;
+    ensure!(found == version, "the cluster version is {found}, expected {version}");
+
     fixture.run_checks(cluster).await?;
     wait_for_exact_counts(cluster, 0).await?;
-    let found = cluster.members().await?.cluster_version;
-    ensure!(u64::from(found) == version, "the cluster version is {found}, expected {version}");
+
     if let Some(recovery_key) = fixture.key("recovery_key") {
         let client = cluster.client()?;
         let started = client.start_generate_root("").await?;

@@ -218,12 +218,12 @@ fn an_unfinished_search_spares_the_users_of_a_survivor() {
     });
 }
 
-/// The fixture is a cluster that 0.5.0 has restored.
+/// The fixture is a cluster that 0.5.0 has restored, so it has no record of a search.
 #[test]
 #[ignore = "system: other programs"]
-fn the_search_repeats_until_the_cluster_version_is_raised() {
+fn a_restore_by_an_earlier_release_is_searched() {
     run(async |scenario| {
-        let mut database = Postgres::launch(scenario)?;
+        let database = Postgres::launch(scenario)?;
         let mut cluster = StoredData::load("251fe6f3-static").open_data_directory(scenario).await?;
         let mut http = Http::plain(cluster.node(0)?.api, cluster.root().expose()).await?;
         http.request("POST", "sys/mounts/db", r#"{"type":"database"}"#).await?.must_be(204)?;
@@ -232,20 +232,6 @@ fn the_search_repeats_until_the_cluster_version_is_raised() {
         plant_orphan(&mut http, "pg", &database).await?;
         cluster.client()?.resume_expiration().await?;
         wait_for_no_users(&database).await?;
-
-        database.stop()?;
-        reactivate(&mut cluster).await?;
-        wait_for_failed_pass(&mut cluster).await?;
-
-        database.resume()?;
-        wait_for_problem(&cluster, 0, PROBLEM, false).await?;
-        ensure!(!cluster.node(0)?.log_tail().contains(COMPLETE), "stored before the raise");
-
-        // The raise stores the finished search, and does not repeat it.
-        let mut http = Http::plain(cluster.node(0)?.api, cluster.root().expose()).await?;
-        let planted = plant_orphan(&mut http, "pg", &database).await?;
-        cluster.client()?.raise_cluster_version().await?;
-        wait_for_completion(&mut cluster).await?;
-        ensure_users(&database, &[&planted])
+        wait_for_completion(&mut cluster).await
     });
 }

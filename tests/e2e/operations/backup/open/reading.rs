@@ -67,8 +67,19 @@ fn snapshots_of_every_release_open() {
             let share = fixture.manifest[key].as_str().ok_or("no key")?;
             let open = OpenSnapshot::start(scenario, &file, flag.as_deref().as_slice(), share)?;
 
-            let secret = open.http().await?.request("GET", path, "").await?;
+            let mut http = open.http().await?;
+            let secret = http.request("GET", path, "").await?;
             ensure!(secret.text("/data/password")? == "one", "{secret:?}");
+
+            // A snapshot below the minimum cluster version is served without a raise.
+            http.request("GET", "sys/health", "").await?.must_be(200)?;
+            let raise =
+                http.request("POST", "sys/cluster-version/raise", "").await?.must_be(400)?;
+            ensure!(raise.body.contains("read-only snapshot"), "{raise:?}");
+
+            drop(http);
+            open.stop()?;
+            ensure!(fs::read(&file)? == fixture.snapshot(), "the file has changed");
         }
 
         Ok(())

@@ -171,6 +171,8 @@ fn the_snapshots_of_every_release_verify() {
             if report["tables"]["recoverable_root_key"].is_object() {
                 drill.passes(&[], &shares)?;
             }
+
+            ensure!(fs::read(drill.dir.join("backup.snap"))? == snapshot, "the file has changed");
         }
 
         Ok(())
