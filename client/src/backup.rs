@@ -43,12 +43,6 @@ impl Snapshot {
             .map_err(|status| Error::from_status(&status, ""))?;
         Ok(chunk.map(|chunk| chunk.data))
     }
-
-    /// The former name of [`Snapshot::next_chunk`].
-    #[deprecated(note = "renamed to `next_chunk`")]
-    pub async fn piece(&mut self) -> Result<Option<impl AsRef<[u8]> + use<>>, Error> {
-        self.next_chunk().await
-    }
 }
 
 impl Client {

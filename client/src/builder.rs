@@ -129,8 +129,9 @@ impl Builder {
     /// Selects a namespace by its path from the root, such as `shop/eu`. An empty path or `root`
     /// selects the root, which is the default.
     ///
-    /// No call is sent to a server that would [ignore it](Error::is_namespace_unsupported). Health
-    /// checks, seal status, initialization, unsealing and joining use no namespace.
+    /// No call is sent to an address until it has [confirmed](Error::is_namespace_unsupported) that
+    /// it receives the namespace. Health checks, seal status, initialization, unsealing and joining
+    /// use no namespace.
     #[must_use]
     pub fn namespace(mut self, path: impl Into<String>) -> Self {
         self.namespace = path.into();
@@ -174,13 +175,6 @@ impl Builder {
     pub fn record_request_ids(mut self) -> Self {
         self.record_request_ids = true;
         self
-    }
-
-    /// The former name of [`Builder::record_request_ids`].
-    #[deprecated(note = "renamed to `record_request_ids`")]
-    #[must_use]
-    pub fn note_request_ids(self) -> Self {
-        self.record_request_ids()
     }
 
     /// Builds the client. Must be called within a Tokio runtime.

@@ -85,14 +85,14 @@ impl Client {
         peer_addresses: &[String],
         join_token: Option<&Secret>,
     ) -> Result<Option<u64>, Error> {
-        // An earlier release would ignore the role, and join as a voter.
+        // These releases join as a voter instead, and their response does not reveal that.
         let version = self.seal_status().await?.version;
         if ["0.1.", "0.2.", "0.3."]
             .iter()
             .any(|old| version.starts_with(old))
         {
             return Err(Error::config(format!(
-                "the node runs Tenure {version}, but non-voters require 0.4.0 or later"
+                "the node runs Tenure {version}, which cannot join as a non-voter; upgrade it"
             )));
         }
         self.send_join(peer_addresses, join_token, true).await
@@ -182,7 +182,7 @@ impl Client {
     }
 
     async fn change_fence(&self, request: v1::FenceRequest) -> Result<v1::FenceStatus, Error> {
-        // An older server would ignore the ID, and act on other recoveries.
+        // A server that ignored the ID would act on other recoveries, which cannot be undone.
         if let Some(id) = request.recovery_id {
             self.recovery_status(id).await?;
         }
@@ -208,10 +208,9 @@ impl Client {
         let status = response.status.unwrap_or_default();
 
         if id == 0 || !status.recoveries.iter().any(|recovery| recovery.id == id) {
-            return Err(Error::config(
-                "the server runs an older release that has no recovery IDs; check the address, \
-                 and then upgrade the server or omit the ID",
-            ));
+            return Err(Error::config(format!(
+                "the server does not report recovery {id}"
+            )));
         }
         Ok(status)
     }

@@ -12,7 +12,7 @@ use tonic_types::StatusExt;
 use self::support_check::CheckFailure;
 use crate::mfa::MfaRequirement;
 use crate::retry::{Idempotency, may_retry};
-use crate::transport::{ConnectionReplaced, FALLBACK_NOTE};
+use crate::transport::FALLBACK_NOTE;
 
 /// The domain of Tenure's error details.
 pub(crate) const DOMAIN: &str = "tenure";
@@ -104,14 +104,10 @@ impl Error {
         self.reason() == Some("COMPACTED")
     }
 
-    /// Returns whether a kv watch failed because the server, the cluster version or the path does
-    /// not support watching. If so, poll instead.
+    /// Returns whether a kv watch failed because the path does not support watching. If so, poll
+    /// instead.
     pub fn is_watch_unsupported(&self) -> bool {
-        self.code() == Code::Unimplemented
-            || matches!(
-                self.reason(),
-                Some("CLUSTER_VERSION_TOO_LOW" | "NOT_WATCHABLE")
-            )
+        self.reason() == Some("NOT_WATCHABLE")
     }
 
     /// Returns whether a watch timed out behind a proxy that does not forward HTTP/2. If that proxy
@@ -134,7 +130,7 @@ impl Error {
     }
 
     /// Returns whether the cluster could not serve the call. Background tasks outlast such errors,
-    /// also an untrusted certificate or an old server, which an operator can replace.
+    /// also an untrusted certificate or a failed namespace check, which an operator can fix.
     pub(crate) fn is_outage(&self) -> bool {
         may_retry(Idempotency::Repeatable, self) || self.reason() == Some("RATE_LIMITED")
     }
@@ -470,9 +466,7 @@ fn as_tls_error<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a rustls::E
 /// the server did not accept its stream.
 fn is_unsent_request_error(error: &(dyn StdError + 'static)) -> bool {
     let hyper = error.downcast_ref::<hyper::Error>();
-    hyper.is_some_and(hyper::Error::is_canceled)
-        || is_go_away(error)
-        || error.is::<ConnectionReplaced>()
+    hyper.is_some_and(hyper::Error::is_canceled) || is_go_away(error)
 }
 
 /// Returns whether the error is a graceful GOAWAY from the server. Such a GOAWAY fails only streams

@@ -169,18 +169,6 @@ pub use tonic::Code;
 pub use transport::PROBE_HEADER;
 pub use watch::Watch;
 
-/// The former name of [`Renewable`].
-#[deprecated(note = "renamed to `Renewable`")]
-pub type Kept = Renewable;
-
-/// The former name of [`RenewalEvent`].
-#[deprecated(note = "renamed to `RenewalEvent`")]
-pub type News = RenewalEvent;
-
-/// The former name of [`LeaseTerms`].
-#[deprecated(note = "renamed to `LeaseTerms`")]
-pub type GivenLife = LeaseTerms;
-
 /// The protobuf messages of the API, and the well-known types that they use.
 pub mod proto {
     pub use prost_types::{Duration, Timestamp};
@@ -199,12 +187,6 @@ pub fn proto_duration(duration: std::time::Duration) -> Option<proto::Duration> 
             .filter(|duration| duration.seconds < longest.seconds)
             .unwrap_or(longest),
     )
-}
-
-/// The former name of [`proto_duration`].
-#[deprecated(note = "renamed to `proto_duration`")]
-pub fn lasting(duration: std::time::Duration) -> Option<proto::Duration> {
-    proto_duration(duration)
 }
 
 #[cfg(test)]

@@ -92,8 +92,6 @@ pub const UNCERTAIN_ROUTE_MS: u64 = 5_000;
 pub const NEGOTIATION_INTERVAL_MS: u64 = 2_000;
 /// The time after which probes without a response are abandoned.
 pub const NEGOTIATION_MS_MAX: u64 = 60_000;
-/// The time without a response to a probe after which the client checks for an older agent.
-pub const AGENT_PROBE_DELAY_MS: u64 = 250;
 /// How much longer than the earlier probes the last one may take.
 pub const LAST_PROBE_MARGIN_MS: u64 = 1_000;
 /// The time that a gRPC-Web response waits for the end of its body after the trailers.
@@ -102,5 +100,5 @@ pub const BODY_END_WAIT_MS: u64 = 100;
 pub const HTTP1_IDLE_CONNECTIONS_MAX: usize = 32;
 /// The time after which an idle HTTP/1.1 connection is closed.
 pub const HTTP1_IDLE_MS_MAX: u64 = 30_000;
-/// The number of times that a probe is sent while nodes reject gRPC-Web.
-pub const REJECTED_PROBES_MAX: usize = 3;
+/// The number of namespaces whose check is remembered for one address. A cluster has at most as many.
+pub const CHECKED_NAMESPACES_MAX: usize = 4096;

@@ -117,8 +117,7 @@ pub(crate) fn is_node_method(method: &str) -> bool {
     method.starts_with("/grpc.") || NODE_METHODS.contains(&method)
 }
 
-/// Returns whether an old server would run this request in the root, although it names another
-/// namespace. Over HTTP, old servers reject the header.
+/// Returns whether a request is a gRPC call in a namespace other than the root, and so needs the check.
 pub(crate) fn needs_support_check<B>(request: &Request<B>) -> bool {
     let method = request.uri().path();
     let mut values = request.headers().get_all(NAMESPACE_HEADER).iter();

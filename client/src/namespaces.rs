@@ -70,7 +70,6 @@ impl Client {
 
     /// Lists all descendants in which the token has any capability, or that it may list, and reports
     /// whether there are others. Only their `relative_path` is set. Any valid token can make this call.
-    /// Requires Tenure 0.7.0 or later.
     pub async fn list_visible_descendants(&self) -> Result<v1::ListNamespacesResponse, Error> {
         self.collect_namespaces(v1::NamespaceListing::VisibleDescendants)
             .await

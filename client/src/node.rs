@@ -2,6 +2,7 @@
 //! connection can reach another node.
 
 use std::{
+    collections::HashSet,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
@@ -14,7 +15,7 @@ use tonic::Status;
 
 use crate::{
     error::Error,
-    limits::IDLE_CHECK_AFTER_MS,
+    limits::{CHECKED_NAMESPACES_MAX, IDLE_CHECK_AFTER_MS},
     retry::random_u64,
     transport::{Endpoints, Transport, is_transport_failure},
 };
@@ -32,6 +33,8 @@ pub(crate) struct Node {
     /// When the node last responded, if it ever did.
     responded_at: Mutex<Option<Instant>>,
     watches: OnceLock<Arc<Node>>,
+    /// The namespaces that passed the check at this address, on any of its connections.
+    confirmed: Arc<Mutex<HashSet<String>>>,
 }
 
 impl Node {
@@ -44,6 +47,7 @@ impl Node {
             endpoints,
             responded_at: Mutex::new(None),
             watches: OnceLock::new(),
+            confirmed: Arc::default(),
         }
     }
 
@@ -52,7 +56,10 @@ impl Node {
     pub(crate) fn for_watches(&self) -> Arc<Node> {
         let watches = self.watches.get_or_init(|| {
             let _in_runtime = self.runtime.enter();
-            Arc::new(Self::new(self.address.clone(), self.endpoints.clone()))
+            Arc::new(Self {
+                confirmed: Arc::clone(&self.confirmed),
+                ..Self::new(self.address.clone(), self.endpoints.clone())
+            })
         });
 
         Arc::clone(watches)
@@ -60,6 +67,20 @@ impl Node {
 
     pub(crate) fn transport(&self) -> Transport {
         self.current().0.clone()
+    }
+
+    /// Returns whether the address has confirmed that it receives `namespace` unchanged.
+    pub(crate) fn has_confirmed(&self, namespace: &str) -> bool {
+        self.confirmed().contains(namespace)
+    }
+
+    pub(crate) fn record_confirmed(&self, namespace: String) {
+        let mut confirmed = self.confirmed();
+        // An agent's clients can name any number of namespaces that do not exist.
+        if confirmed.len() >= CHECKED_NAMESPACES_MAX {
+            confirmed.clear();
+        }
+        confirmed.insert(namespace);
     }
 
     /// Waits up to `limit` until it is known how to reach the node. After a failure, any call is
@@ -151,6 +172,12 @@ impl Node {
 
     fn current(&self) -> MutexGuard<'_, (Transport, Instant)> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn confirmed(&self) -> MutexGuard<'_, HashSet<String>> {
+        self.confirmed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn responded_at(&self) -> MutexGuard<'_, Option<Instant>> {

@@ -7,13 +7,9 @@ use crate::{call::Client, error::Error};
 impl Client {
     /// Creates or replaces a rate limit.
     pub async fn write_rate_limit(&self, limit: v1::RateLimit) -> Result<(), Error> {
-        self.check_inheritable(&limit.path, limit.inheritable)
-            .await?;
-
         let request = v1::WriteRateLimitRequest { limit: Some(limit) };
         // Not repeatable: a retry could overwrite another client's write.
-        self.invoke(request).await?;
-        Ok(())
+        require_stored(&self.invoke(request).await?.warnings)
     }
 
     /// Returns a rate limit.
@@ -93,11 +89,9 @@ impl Client {
 
     /// Like [`Client::write_lease_count`], with all options, such as `inheritable`.
     pub async fn write_lease_count_quota(&self, quota: v1::LeaseCountQuota) -> Result<bool, Error> {
-        self.check_inheritable(&quota.path, quota.inheritable)
-            .await?;
-
         let request = v1::WriteLeaseCountRequest { quota: Some(quota) };
         let response = self.invoke(request).await?;
+        require_stored(&response.warnings)?;
         Ok(response.counting)
     }
 
@@ -138,18 +132,13 @@ impl Client {
         self.invoke(request).await?;
         Ok(())
     }
+}
 
-    /// Fails if `inheritable` differs from its default, and the server would ignore it.
-    async fn check_inheritable(&self, path: &str, inheritable: Option<bool>) -> Result<(), Error> {
-        if inheritable.is_none_or(|inheritable| inheritable == path.is_empty()) {
-            return Ok(());
-        }
-
-        let client = self.in_root_namespace().without_token().without_wrapping();
-        let request = v1::CheckNamespaceSupportRequest {};
-        match client.invoke(request).await {
-            Ok(_) => Ok(()),
-            Err(error) => Err(error.in_support_check("the quota setting `inheritable`")),
-        }
+/// Fails with the server's warnings, which name the settings of a quota that it did not store.
+fn require_stored(warnings: &[String]) -> Result<(), Error> {
+    if warnings.is_empty() {
+        return Ok(());
     }
+
+    Err(Error::protocol(warnings.join("; ")))
 }

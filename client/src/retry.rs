@@ -84,7 +84,7 @@ pub(crate) fn is_node_unavailable(error: &Error) -> bool {
 }
 
 /// The failures of the current round over all addresses, which reveal a wrong CA certificate or a
-/// cluster without namespaces.
+/// proxy that drops the namespace.
 #[derive(Default)]
 pub(crate) struct Round {
     attempts: usize,
@@ -94,7 +94,8 @@ pub(crate) struct Round {
 
 impl Round {
     /// Records a failed attempt. Fails if it completes a round in which no usable node responded,
-    /// and one has an untrusted certificate or no namespaces. Another round would end the same way.
+    /// and one has an untrusted certificate or failed the namespace check. Another round would end
+    /// the same way.
     pub(crate) fn record(&mut self, error: &Error, addresses: usize) -> Result<(), Error> {
         self.attempts += 1;
         if error.is_untrusted_certificate() || error.is_namespace_unsupported() {

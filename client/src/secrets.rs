@@ -76,7 +76,6 @@ impl Client {
     pub async fn delete(&self, path: &str) -> Result<v1::DeleteResponse, Error> {
         let request = v1::DeleteRequest {
             path: path.to_owned(),
-            // An older server would ignore an ID, so it would not make a retry safe.
             request_id: String::new(),
         };
         self.invoke_in(Scope::for_path(path), Idempotency::Once, request)

@@ -17,7 +17,7 @@ impl Client {
     }
 
     /// Like [`Client::count_tokens`], and includes the descendant namespaces in which the token may
-    /// count. The first page reports the others. Requires Tenure 0.7.0 or later.
+    /// count. The first page reports the others.
     pub async fn count_tokens_with_descendants(
         &self,
         page_token: &str,
@@ -30,7 +30,7 @@ impl Client {
         let page = self.invoke(request).await?;
         if !page.includes_child_namespaces {
             return Err(Error::protocol(
-                "the server cannot count descendant namespaces; upgrade it to Tenure 0.7.0 or later",
+                "the server's response does not include the descendant namespaces",
             ));
         }
 

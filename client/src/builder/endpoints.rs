@@ -33,6 +33,8 @@ impl Builder {
             .http2
             .user_agent(USER_AGENT)
             .map_err(|error| invalid(address, &error.to_string()))?
+            .connect_timeout(self.connect_timeout)
+            .tcp_nodelay(true)
             .http2_keep_alive_interval(Duration::from_millis(KEEP_ALIVE_INTERVAL_MS))
             .keep_alive_timeout(Duration::from_millis(KEEP_ALIVE_TIMEOUT_MS));
 

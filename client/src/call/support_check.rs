@@ -1,5 +1,8 @@
-//! Checks that a server supports namespaces, before it receives a call that names one. Servers
-//! before 0.5.0 would run that call in the root.
+//! Checks that an address receives a namespace unchanged, before a call names that namespace. Behind a
+//! proxy that drops the header, the call would run in the root.
+//!
+//! Each namespace needs its own check, because a proxy that sets a fixed header passes the check of
+//! that one namespace. Only a success is remembered.
 
 use std::time::Duration;
 
@@ -24,14 +27,14 @@ impl Client {
         node: &Node,
         limit: Duration,
     ) -> Result<(), Error> {
-        if self.settings.namespace.is_root() || node.transport().supports_namespaces() {
+        if self.settings.namespace.is_root() || node.has_confirmed(self.namespace()) {
             return Ok(());
         }
 
         match timeout(limit, Box::pin(self.send_support_check(node, limit))).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) if error.code() != Code::DeadlineExceeded => {
-                Err(error.in_support_check(&format!("namespace {:?}", self.namespace())))
+                Err(error.in_support_check(self.namespace()))
             }
             _ => Err(Error::probe_timeout(limit, &node.address)),
         }
@@ -41,15 +44,13 @@ impl Client {
         let method = v1::CheckNamespaceSupportRequest::METHOD;
         let mut resends = 0;
 
-        let (response, connection) = loop {
+        let response = loop {
             let mut request = Request::new(Bytes::new());
             request.set_timeout(limit);
             self.add_common_metadata(request.metadata_mut());
 
-            let transport = node.transport();
-            let connection = transport.pin_connection();
-            match node.attempt(unary(transport, method, request)).await {
-                Ok(response) => break (response.into_inner(), connection),
+            match node.attempt(unary(node.transport(), method, request)).await {
+                Ok(response) => break response.into_inner(),
                 Err(status) if resends < RESENDS_MAX && was_never_sent(&status) => resends += 1,
                 Err(status) => return Err(Error::from_status(&status, &node.address)),
             }
@@ -60,9 +61,7 @@ impl Client {
             return Err(Error::namespace_altered(&node.address));
         }
 
-        if let Some(connection) = connection {
-            connection.allow_namespaces();
-        }
+        node.record_confirmed(received);
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! The errors of the check for namespace support. The call that needed the check was not sent.
+//! The errors of the namespace check. The call that needed the check was not sent.
 
 use std::collections::HashMap;
 
@@ -17,9 +17,9 @@ pub(super) enum CheckFailure {
 }
 
 impl Error {
-    /// Returns whether a call was withheld because its namespace might have been ignored: the server
-    /// is too old, the cluster's upgrade is unfinished, or a proxy changes the header. Such an error
-    /// is not [transient](Error::is_transient).
+    /// Returns whether a call was withheld because its namespace might have been ignored: a proxy
+    /// drops or changes the header, or the server rejected the check. Such an error is not
+    /// [transient](Error::is_transient).
     pub fn is_namespace_unsupported(&self) -> bool {
         self.0.check_failure == Some(CheckFailure::Unsupported)
     }
@@ -33,20 +33,19 @@ impl Error {
         Self::from_status(&Status::failed_precondition(message), address)
     }
 
-    /// Converts the check's error into the error of the call that uses `feature`.
-    pub(crate) fn in_support_check(mut self, feature: &str) -> Self {
+    /// Converts the check's error into the error of the call in `namespace`.
+    pub(crate) fn in_support_check(mut self, namespace: &str) -> Self {
         self.0.applied = Applied::No;
         self.0.check_failure = Some(CheckFailure::Inconclusive);
 
-        let cause = match self.code() {
-            Code::Unimplemented | Code::NotFound => {
-                "the server or agent does not support namespaces; upgrade it"
-            }
-            Code::FailedPrecondition => self.message(),
-            _ => return self,
-        };
+        if !matches!(
+            self.code(),
+            Code::FailedPrecondition | Code::NotFound | Code::Unimplemented
+        ) {
+            return self;
+        }
 
-        self.0.message = format!("cannot use {feature}: {cause}");
+        self.0.message = format!("cannot use namespace {namespace:?}: {}", self.message());
         self.0.check_failure = Some(CheckFailure::Unsupported);
         // Callers would take the check's code and reason for those of their own call.
         self.0.code = Code::FailedPrecondition;

@@ -124,16 +124,6 @@ impl Renewer {
         self.state.add_lease(lease_id.into(), None, settings)
     }
 
-    /// The former name of [`Renewer::add_lease`].
-    #[deprecated(note = "renamed to `add_lease`")]
-    pub fn keep(
-        &self,
-        lease_id: impl Into<String>,
-        increment: Option<Duration>,
-    ) -> Result<(), Error> {
-        self.add_lease(lease_id, increment)
-    }
-
     /// Adds a token other than the client's own. It is renewed over the same stream, before two
     /// thirds of its TTL have passed. If the client has no valid token, an added token opens the
     /// stream.

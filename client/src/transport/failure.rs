@@ -57,9 +57,8 @@ impl fmt::Display for BadResponse {
             ),
             Self::Malformed(problem) => write!(f, "invalid gRPC-Web response: {problem}"),
             Self::GrpcWebRejected => f.write_str(
-                "the server behind the proxy rejects gRPC-Web: agents do not support it, and \
-                 servers up to 0.5.0 need ui = true; upgrade the server, or make the proxy \
-                 forward HTTP/2",
+                "the server behind the proxy rejects gRPC-Web, which agents do not support; make \
+                 the proxy forward HTTP/2",
             ),
         }
     }
@@ -89,18 +88,6 @@ impl Error for FallbackFailure {
     }
 }
 
-/// A request was not sent, because the connection that was checked for namespace support is gone.
-#[derive(Debug)]
-pub(crate) struct ConnectionReplaced;
-
-impl fmt::Display for ConnectionReplaced {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the connection was closed before the request was sent")
-    }
-}
-
-impl Error for ConnectionReplaced {}
-
 /// Returns whether a proxy uses this status when it gets no response from a server.
 pub(super) fn is_gateway_error(status: StatusCode) -> bool {
     matches!(status.as_u16(), 502..=504)
@@ -120,11 +107,4 @@ pub(super) fn not_sent(cause: impl Error + Send + Sync + 'static) -> Status {
 
 pub(crate) fn is_transport_failure(status: &Status) -> bool {
     status.source().is_some()
-}
-
-pub(super) fn rejects_grpc_web(status: &Status) -> bool {
-    matches!(
-        BadResponse::find(status),
-        Some(BadResponse::GrpcWebRejected)
-    )
 }

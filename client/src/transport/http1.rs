@@ -127,7 +127,7 @@ impl Pool {
 }
 
 #[derive(Clone)]
-pub(super) struct UnixConnector(pub(super) PathBuf);
+struct UnixConnector(PathBuf);
 
 impl Service<Uri> for UnixConnector {
     type Response = TokioIo<UnixStream>;

@@ -5,26 +5,30 @@ mod failure;
 mod frames;
 mod grpc_web;
 mod http1;
-mod http2;
 mod http_response;
 mod negotiate;
 mod response;
 mod routing;
 
 use std::{
+    future::poll_fn,
     sync::Arc,
     task::{Context, Poll},
 };
 
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Request, Response, header::CONTENT_TYPE};
-use tonic::{Status, body::Body, codegen::Service, transport::Endpoint};
+use tonic::{
+    Status,
+    body::Body,
+    codegen::Service,
+    transport::{Channel, Endpoint},
+};
 
-pub(crate) use failure::{ConnectionReplaced, FALLBACK_NOTE, is_transport_failure};
+pub(crate) use failure::{FALLBACK_NOTE, is_transport_failure};
 pub(crate) use grpc_web::Unbuffered;
 use http1::Http1Client;
 pub(crate) use http1::{Http1Endpoint, Socket};
-use http2::{ConnectionState, Http2Client};
 pub use negotiate::PROBE_HEADER;
 use negotiate::{Framing, HttpVersion};
 use routing::Routing;
@@ -48,7 +52,7 @@ pub(crate) struct Endpoints {
 pub(crate) struct Transport(Arc<Shared>);
 
 struct Shared {
-    http2: Http2Client,
+    http2: Channel,
     http1: Http1Client,
     routing: Routing,
 }
@@ -67,7 +71,7 @@ impl Transport {
 
     fn with_routing(endpoints: &Endpoints, routing: Routing) -> Self {
         Self(Arc::new(Shared {
-            http2: Http2Client::new(endpoints),
+            http2: endpoints.http2.connect_lazy(),
             http1: endpoints.http1.client(),
             routing,
         }))
@@ -129,22 +133,6 @@ impl Transport {
         matches!(routing.last_route(), Some(route) if matches!(route.framing, Framing::GrpcWeb))
     }
 
-    /// Returns whether the current connection has passed the check for namespace support.
-    pub(crate) fn supports_namespaces(&self) -> bool {
-        !self.uses_http1() && self.0.http2.allows_namespaces()
-    }
-
-    /// Pins the connection that is about to be checked. Returns `None` for HTTP/1.1, where any call
-    /// may open a new connection, and so needs its own check.
-    pub(crate) fn pin_connection(&self) -> Option<Arc<ConnectionState>> {
-        (!self.uses_http1()).then(|| self.0.http2.pin())
-    }
-
-    fn uses_http1(&self) -> bool {
-        let routing = self.0.routing.borrow();
-        matches!(routing.last_route(), Some(route) if route.version == HttpVersion::One)
-    }
-
     async fn send_grpc(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
         response::check_grpc(self.send_over(HttpVersion::Two, request).await?)
     }
@@ -156,8 +144,16 @@ impl Transport {
     ) -> Result<Response<Body>, Status> {
         match version {
             HttpVersion::One => self.0.http1.send(request).await,
-            HttpVersion::Two => self.0.http2.send(request).await,
+            HttpVersion::Two => self.send_http2(request).await,
         }
+    }
+
+    async fn send_http2(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
+        let mut channel = self.0.http2.clone();
+        let capacity = poll_fn(|cx| Service::<Request<Body>>::poll_ready(&mut channel, cx));
+        capacity.await.map_err(failure::not_sent)?;
+
+        channel.call(request).await.map_err(failure::interrupted)
     }
 }
 

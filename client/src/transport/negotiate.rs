@@ -13,29 +13,23 @@ use http_body_util::{BodyExt, Full};
 use prost::bytes::Bytes;
 use rustls::AlertDescription::NoApplicationProtocol;
 use tenure_proto::{Rpc, v1};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tonic::{Code, ConnectError, Status, body::Body};
 
 use super::{
     GRPC, Transport,
-    failure::{BadResponse, ConnectionReplaced, is_gateway_error, rejects_grpc_web},
+    failure::{BadResponse, is_gateway_error},
 };
 use crate::{
     call::VAULT_REQUEST_HEADER,
-    error::{Error, causes, tls_error},
+    error::{causes, tls_error},
     health::HEALTH_CHECK,
-    limits::{
-        AGENT_PROBE_DELAY_MS, FALLBACK_ROUTE_MS, LAST_PROBE_MARGIN_MS, REJECTED_PROBES_MAX,
-        UNCERTAIN_ROUTE_MS,
-    },
+    limits::{FALLBACK_ROUTE_MS, LAST_PROBE_MARGIN_MS, UNCERTAIN_ROUTE_MS},
 };
 
 /// The request header of a call that only tests the connection. An agent responds to such a health
 /// check itself, so that its cache stays reachable while the cluster is not.
 pub const PROBE_HEADER: &str = "x-tenure-probe";
-
-/// The error reason for [`Probe::Agent`]. No server returns it.
-const AGENT_REJECTION: &str = "COMPRESSED_MESSAGE";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HttpVersion {
@@ -68,8 +62,6 @@ enum Probe {
     Health,
     /// A call on one of Tenure's own paths, which a proxy may route differently.
     SealStatus,
-    /// The same call with two messages, which every agent rejects without contacting the cluster.
-    Agent,
 }
 
 impl Transport {
@@ -116,53 +108,13 @@ impl Transport {
         }
     }
 
-    /// Agents up to 0.5.0 relay a probe, so it stalls while the cluster is down. Their cache still
-    /// works, and no agent serves gRPC-Web, so identifying an agent counts as a success.
     async fn probe_grpc(&self, probe: Probe) -> Result<Code, Status> {
-        let is_agent = async {
-            sleep(Duration::from_millis(AGENT_PROBE_DELAY_MS)).await;
-            self.is_agent().await
-        };
-
-        tokio::select! {
-            biased;
-            probed = self.send_probe(probe) => probed,
-            true = is_agent => Ok(Code::Ok),
-        }
-    }
-
-    async fn is_agent(&self) -> bool {
-        let Ok(response) = self.send_grpc(Probe::Agent.request()).await else {
-            return false;
-        };
-
-        Status::from_header_map(response.headers())
-            .is_some_and(|status| Error::from_status(&status, "").reason() == Some(AGENT_REJECTION))
-    }
-
-    async fn send_probe(&self, probe: Probe) -> Result<Code, Status> {
-        let mut response = self.send_grpc(probe.request()).await;
-        if response.as_ref().is_err_and(was_replaced) {
-            response = self.send_grpc(probe.request()).await;
-        }
-
-        read_code(response?).await
+        read_code(self.send_grpc(probe.request()).await?).await
     }
 
     async fn probe_grpc_web(&self, version: HttpVersion) -> Result<Code, Status> {
-        let mut attempts = 1;
-        loop {
-            match self
-                .send_grpc_web(version, Probe::SealStatus.request())
-                .await
-            {
-                // During an upgrade, the proxy's next node may accept it.
-                Err(failure) if rejects_grpc_web(&failure) && attempts < REJECTED_PROBES_MAX => {
-                    attempts += 1
-                }
-                response => return read_code(response?).await,
-            }
-        }
+        let request = Probe::SealStatus.request();
+        read_code(self.send_grpc_web(version, request).await?).await
     }
 }
 
@@ -202,10 +154,6 @@ impl Route {
         })
     }
 
-    pub(super) fn expire_soon(&mut self) {
-        self.expires_at = self.expires_at.map(|at| at.min(after(UNCERTAIN_ROUTE_MS)));
-    }
-
     pub(super) fn is_current(&self) -> bool {
         self.expires_at.is_none_or(|at| Instant::now() < at)
     }
@@ -217,7 +165,6 @@ impl Probe {
             // Unlike the default service's check, this one does not wait for the disk.
             Self::Health => (HEALTH_CHECK, b"\0\0\0\0\x0e\x0a\x0ctenure.ready"),
             Self::SealStatus => (v1::GetSealStatusRequest::METHOD, &[0; 5]),
-            Self::Agent => (v1::GetSealStatusRequest::METHOD, &[0; 10]),
         };
 
         let mut request = Request::new(Body::new(Full::new(Bytes::from_static(frame))));
@@ -248,10 +195,6 @@ async fn read_code(response: Response<Body>) -> Result<Code, Status> {
         let frame = body.frame().await.ok_or(BadResponse::MissingTrailers)??;
         fields = frame.into_trailers().unwrap_or_default();
     }
-}
-
-fn was_replaced(failure: &Status) -> bool {
-    causes(failure).any(|cause| cause.is::<ConnectionReplaced>())
 }
 
 fn rejects_http2(failure: &Status) -> bool {

@@ -12,7 +12,7 @@ use tonic::{Code, Status, body::Body};
 
 use super::{
     Transport,
-    failure::{BadResponse, FallbackFailure, interrupted, is_transport_failure, rejects_grpc_web},
+    failure::{BadResponse, FallbackFailure, interrupted, is_transport_failure},
     is_grpc,
 };
 
@@ -22,7 +22,7 @@ pub(super) fn is_trailers_only(response: &Response<Body>) -> bool {
 }
 
 /// Fails if a proxy generated the gRPC status, as Envoy does for its own 404 and 503. The errors of
-/// every release's servers and agents have details.
+/// servers and agents have details.
 pub(super) fn check_status(response: Response<Body>) -> Result<Response<Body>, Status> {
     let headers = response.headers();
     if headers.contains_key(Status::GRPC_STATUS_DETAILS) {
@@ -82,11 +82,7 @@ impl Call {
             return status;
         }
 
-        if self.is_fallback && rejects_grpc_web(&status) {
-            self.transport.forget_route_soon();
-        } else {
-            self.transport.forget_route();
-        }
+        self.transport.forget_route();
 
         if self.is_fallback {
             interrupted(FallbackFailure(status))

@@ -65,16 +65,6 @@ impl Transport {
         self.update_silently(|state| state.is_suspect = true);
     }
 
-    /// Like [`Self::forget_route`], but lets a call retry first. Behind a round-robin proxy, a probe
-    /// before each retry could always take the turn of the only suitable node.
-    pub(super) fn forget_route_soon(&self) {
-        self.update_silently(|state| {
-            if let Some(Ok(route)) = &mut state.outcome {
-                route.expire_soon();
-            }
-        });
-    }
-
     /// Lets a negotiation start at once, because those in progress use an abandoned connection.
     pub(super) fn allow_negotiation(&self) {
         self.update_silently(|state| {

@@ -277,20 +277,6 @@ async fn http_is_relayed_although_the_probes_fail() {
 }
 
 #[tokio::test]
-async fn a_write_finds_the_only_upgraded_node() {
-    for front in [Front::Http1, Front::Http2] {
-        for nodes in 2..=3 {
-            let (proxy, client) = start(front).await;
-            proxy.state().round_robin = (0..nodes).map(|node| node > 0).collect();
-
-            write(&client).await.unwrap();
-
-            assert_eq!(proxy.server.fake.state().tokens.len(), 2);
-        }
-    }
-}
-
-#[tokio::test]
 async fn a_unix_socket_falls_back_too() {
     let proxy = Proxy::start(Front::Http1).await;
     let directory = tempfile::tempdir().unwrap();

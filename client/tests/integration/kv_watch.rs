@@ -141,11 +141,6 @@ async fn broken_streams_neither_repeat_nor_skip_events() {
 #[tokio::test]
 async fn unsupported_watches_are_recognized() {
     for (status, is_unsupported) in [
-        (status(Code::Unimplemented, "UNKNOWN_METHOD"), true),
-        (
-            status(Code::FailedPrecondition, "CLUSTER_VERSION_TOO_LOW"),
-            true,
-        ),
         (status(Code::InvalidArgument, "NOT_WATCHABLE"), true),
         (status(Code::PermissionDenied, "PERMISSION_DENIED"), false),
     ] {

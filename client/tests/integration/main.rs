@@ -7,14 +7,13 @@ mod fake;
 mod fallback;
 mod kv_watch;
 mod mfa;
+mod namespace_server;
 mod namespaces;
-mod old_agent;
 mod one_node;
 mod proxy;
 mod relay;
 mod revocations;
 mod slow_server;
-mod versioned_server;
 
 use std::time::Duration;
 

@@ -2,7 +2,6 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
 use http::{HeaderMap, Request};
 use http_body_util::Full;
 use prost::bytes::Bytes;
@@ -14,8 +13,8 @@ use tonic::{Status, body::Body};
 
 use crate::{
     fake::{ROOT, error_status},
+    namespace_server::{Behavior, NamespaceServer, Protocol},
     relay::{call, relay},
-    versioned_server::{Behavior, Protocol, VersionedServer},
 };
 
 const PROTOCOLS: [Protocol; 3] = [
@@ -23,11 +22,11 @@ const PROTOCOLS: [Protocol; 3] = [
     Protocol::WebOverHttp2,
     Protocol::WebOverHttp1,
 ];
-const UNSUPPORTED: [Behavior; 4] = [
-    Behavior::IgnoresNamespaces,
-    Behavior::RejectsNamespaces,
-    Behavior::Upgrading,
+const FAILING: [Behavior; 4] = [
     Behavior::DropsHeader,
+    Behavior::Rejects(Code::FailedPrecondition),
+    Behavior::Rejects(Code::NotFound),
+    Behavior::Rejects(Code::Unimplemented),
 ];
 
 #[derive(Clone, Copy, Debug)]
@@ -80,7 +79,7 @@ async fn write(client: &Client) -> Result<(), Error> {
     client.unmount("kv").await.map(drop)
 }
 
-fn client(servers: &[&VersionedServer]) -> Client {
+fn client(servers: &[&NamespaceServer]) -> Client {
     let builder = crate::builder().addresses(servers.iter().map(|server| &server.url));
     builder
         .token(Secret::new(ROOT))
@@ -89,8 +88,8 @@ fn client(servers: &[&VersionedServer]) -> Client {
         .unwrap()
 }
 
-async fn start(protocol: Protocol, behavior: Behavior) -> (Arc<VersionedServer>, Client) {
-    let server = VersionedServer::start(protocol, behavior).await;
+async fn start(protocol: Protocol, behavior: Behavior) -> (Arc<NamespaceServer>, Client) {
+    let server = NamespaceServer::start(protocol, behavior).await;
     let client = client(&[&server]);
     (server, client)
 }
@@ -123,7 +122,7 @@ fn code(headers: &HeaderMap) -> Code {
 async fn every_operation_sends_the_namespace() {
     for protocol in PROTOCOLS {
         for operation in Operation::ALL {
-            let (server, client) = start(protocol, Behavior::Current).await;
+            let (server, client) = start(protocol, Behavior::Confirms).await;
             server.state().failures.push_back(error_status(
                 Code::PermissionDenied,
                 "PERMISSION_DENIED",
@@ -142,9 +141,9 @@ async fn every_operation_sends_the_namespace() {
 }
 
 #[tokio::test]
-async fn no_operation_reaches_a_server_without_namespaces() {
+async fn no_operation_follows_a_failed_check() {
     for protocol in PROTOCOLS {
-        for behavior in UNSUPPORTED {
+        for behavior in FAILING {
             let (server, client) = start(protocol, behavior).await;
 
             for operation in Operation::ALL {
@@ -164,89 +163,89 @@ async fn no_operation_reaches_a_server_without_namespaces() {
 }
 
 #[tokio::test]
-async fn no_operation_reaches_an_old_server_after_a_reconnect() {
+async fn an_address_is_checked_once_for_each_namespace() {
     for protocol in PROTOCOLS {
-        for operation in Operation::ALL {
-            let (server, client) = start(protocol, Behavior::Current).await;
+        let (server, client) = start(protocol, Behavior::Confirms).await;
+
+        for _ in 0..3 {
             write(&client).await.unwrap();
-            server.restart(Behavior::IgnoresNamespaces).await;
-
-            let results = join_all((0..4).map(|_| operation.run(&client))).await;
-
-            assert!(
-                server.state().calls.is_empty(),
-                "{protocol:?} {operation:?}"
-            );
-            for error in results.into_iter().map(Result::unwrap_err) {
-                assert!(error.is_namespace_unsupported(), "{operation:?}: {error}");
-            }
+            write(&client.with_namespace("/bank/eu").unwrap())
+                .await
+                .unwrap();
         }
+        assert_eq!(server.state().calls, ["shop/", "bank/eu/"].repeat(3));
+
+        // A watch has its own connection.
+        let denied = error_status(Code::PermissionDenied, "PERMISSION_DENIED", None);
+        server.state().failures.push_back(denied);
+        Operation::Watch.run(&client).await.unwrap_err();
+
+        assert_eq!(server.state().checks, 2, "{protocol:?}");
     }
 }
 
 #[tokio::test]
-async fn a_connection_that_a_root_call_reopened_is_checked() {
-    let (server, client) = start(Protocol::Grpc, Behavior::Current).await;
-    write(&client).await.unwrap();
-    server.restart(Behavior::IgnoresNamespaces).await;
-
-    write(&client.in_root_namespace()).await.unwrap();
-    write(&client).await.unwrap_err();
-    relay_twice(&client, request_in(&["shop"])).await;
-
-    assert_eq!(server.state().calls, [""]);
-}
-
-#[tokio::test]
-async fn each_connection_is_checked_once_and_reopened_without_an_error() {
-    let (server, client) = start(Protocol::Grpc, Behavior::Current).await;
+async fn a_closed_connection_is_reopened_without_a_check_or_an_error() {
+    let (server, client) = start(Protocol::Grpc, Behavior::Confirms).await;
     let client = client.with_retry_window(Duration::ZERO);
+    write(&client).await.unwrap();
 
-    for _ in 0..3 {
-        write(&client).await.unwrap();
-        write(&client.with_namespace("/bank/eu").unwrap())
-            .await
-            .unwrap();
+    server.restart().await;
+    write(&client).await.unwrap();
 
-        assert_eq!(server.state().calls, ["shop/", "bank/eu/"]);
-        assert_eq!(server.state().checks, 1);
-        server.restart(Behavior::Current).await;
-    }
+    assert_eq!(server.state().checks, 1);
+}
+
+#[tokio::test]
+async fn a_check_does_not_cover_another_namespace() {
+    let (server, client) = start(Protocol::Grpc, Behavior::SetsHeader).await;
+    write(&client).await.unwrap();
+
+    let error = write(&client.with_namespace("bank").unwrap())
+        .await
+        .unwrap_err();
+
+    assert!(error.is_namespace_unsupported(), "{error}");
+    assert_eq!(server.state().calls, ["shop/"]);
 }
 
 #[tokio::test]
 async fn a_failed_check_is_not_remembered() {
-    let (server, client) = start(Protocol::Grpc, Behavior::Upgrading).await;
+    let (server, client) = start(Protocol::Grpc, Behavior::DropsHeader).await;
+    write(&client).await.unwrap_err();
     write(&client).await.unwrap_err();
 
-    server.state().behavior = Behavior::Current;
+    server.state().behavior = Behavior::Confirms;
 
     write(&client).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_failover_skips_an_old_server() {
+async fn a_failover_skips_an_address_that_drops_the_header() {
     for operation in Operation::ALL {
-        let current = VersionedServer::start(Protocol::Grpc, Behavior::Current).await;
-        let old = VersionedServer::start(Protocol::Grpc, Behavior::IgnoresNamespaces).await;
-        current.state().failures.extend([
+        let direct = NamespaceServer::start(Protocol::Grpc, Behavior::Confirms).await;
+        let proxied = NamespaceServer::start(Protocol::Grpc, Behavior::DropsHeader).await;
+        direct.state().failures.extend([
             error_status(Code::Unavailable, "NO_ACTIVE_NODE", Some("no")),
             error_status(Code::PermissionDenied, "PERMISSION_DENIED", None),
         ]);
 
-        let error = operation.run(&client(&[&current, &old])).await.unwrap_err();
+        let error = operation
+            .run(&client(&[&direct, &proxied]))
+            .await
+            .unwrap_err();
 
         assert_eq!(error.code(), Code::PermissionDenied, "{operation:?}");
-        assert_eq!(old.state().checks, 1);
-        assert!(old.state().calls.is_empty(), "{operation:?}");
+        assert_eq!(proxied.state().checks, 1);
+        assert!(proxied.state().calls.is_empty(), "{operation:?}");
     }
 }
 
 #[tokio::test]
 async fn a_write_fails_over_if_the_check_is_inconclusive() {
     for behavior in [Behavior::Sealed, Behavior::Hung] {
-        let first = VersionedServer::start(Protocol::Grpc, behavior).await;
-        let second = VersionedServer::start(Protocol::Grpc, Behavior::Current).await;
+        let first = NamespaceServer::start(Protocol::Grpc, behavior).await;
+        let second = NamespaceServer::start(Protocol::Grpc, Behavior::Confirms).await;
         let builder = client(&[&first, &second]).to_builder();
         let client = builder
             .read_attempt(Duration::from_millis(200))
@@ -262,13 +261,13 @@ async fn a_write_fails_over_if_the_check_is_inconclusive() {
 
 #[tokio::test]
 async fn a_failed_check_does_not_hide_an_unknown_outcome() {
-    let broken = VersionedServer::start(Protocol::Grpc, Behavior::Current).await;
-    let old = VersionedServer::start(Protocol::Grpc, Behavior::IgnoresNamespaces).await;
+    let broken = NamespaceServer::start(Protocol::Grpc, Behavior::Confirms).await;
+    let proxied = NamespaceServer::start(Protocol::Grpc, Behavior::DropsHeader).await;
     broken
         .state()
         .failures
         .push_back(Status::unavailable("lost"));
-    let client = client(&[&broken, &old]).with_retry_window(Duration::ZERO);
+    let client = client(&[&broken, &proxied]).with_retry_window(Duration::ZERO);
 
     let deadline = time_limit(Duration::from_secs(5));
     let result = client.relay(&request_in(&["shop"]), true, deadline).await;
@@ -295,7 +294,7 @@ async fn calls_to_the_node_or_the_root_are_not_checked() {
 
 #[tokio::test]
 async fn a_relayed_request_keeps_its_own_namespace() {
-    let (server, client) = start(Protocol::Grpc, Behavior::Current).await;
+    let (server, client) = start(Protocol::Grpc, Behavior::Confirms).await;
 
     relay_twice(&client, request_in(&[])).await;
     relay_twice(&client, request_in(&["bank", "bank/"])).await;
@@ -305,7 +304,7 @@ async fn a_relayed_request_keeps_its_own_namespace() {
 
 #[tokio::test]
 async fn a_relayed_http_request_keeps_the_header_and_is_not_checked() {
-    let (server, client) = start(Protocol::Grpc, Behavior::IgnoresNamespaces).await;
+    let (server, client) = start(Protocol::Grpc, Behavior::DropsHeader).await;
     let request = Request::get("/v1/kv/a")
         .header("content-type", "application/json")
         .header("connection", "X-Vault-Namespace")
@@ -329,7 +328,7 @@ async fn a_relayed_call_reports_a_sealed_node() {
 
 #[tokio::test]
 async fn a_malformed_namespace_is_never_sent() {
-    let (server, client) = start(Protocol::Grpc, Behavior::Current).await;
+    let (server, client) = start(Protocol::Grpc, Behavior::Confirms).await;
 
     let built = client.to_builder().namespace("shop/..").build();
     assert_eq!(built.unwrap_err().kind(), ErrorKind::Config);
@@ -343,27 +342,11 @@ async fn a_malformed_namespace_is_never_sent() {
 
 #[tokio::test]
 async fn a_write_is_retried_after_a_namespace_changed() {
-    let (server, client) = start(Protocol::Grpc, Behavior::Current).await;
+    let (server, client) = start(Protocol::Grpc, Behavior::Confirms).await;
     let changed = error_status(Code::Aborted, "NAMESPACE_CHANGED", Some("no"));
     server.state().failures.push_back(changed);
 
     write(&client).await.unwrap();
 
     assert_eq!(server.state().calls, ["shop/"; 2]);
-}
-
-#[tokio::test]
-async fn an_old_server_gets_no_inheritable_quota() {
-    let (server, client) = start(Protocol::Grpc, Behavior::IgnoresNamespaces).await;
-    let client = client.in_root_namespace();
-    let quota = proto::LeaseCountQuota {
-        inheritable: Some(false),
-        ..Default::default()
-    };
-
-    let error = client.write_lease_count_quota(quota).await.unwrap_err();
-    assert!(error.message().contains("inheritable"), "{error}");
-
-    client.write_lease_count("all", "", 1).await.unwrap();
-    assert_eq!(server.state().calls.len(), 1);
 }

@@ -5,13 +5,13 @@ use tenure_client::{Client, Code, proto};
 
 use crate::{
     fake::error_status,
+    namespace_server::{Behavior, NamespaceServer, Protocol},
     relay::{call, relay},
-    versioned_server::{Behavior, Protocol, VersionedServer},
 };
 
 async fn assert_sent_once(seal: impl AsyncFnOnce(&Client)) {
-    let sealed = VersionedServer::start(Protocol::Grpc, Behavior::Current).await;
-    let other = VersionedServer::start(Protocol::Grpc, Behavior::Current).await;
+    let sealed = NamespaceServer::start(Protocol::Grpc, Behavior::Confirms).await;
+    let other = NamespaceServer::start(Protocol::Grpc, Behavior::Confirms).await;
     let error = error_status(Code::Unavailable, "SEALED", Some("no"));
     sealed.state().failures.push_back(error);
 
@@ -47,8 +47,8 @@ async fn a_relay_seals_no_second_node() {
 
 #[tokio::test]
 async fn status_reads_and_audit_hashes_fail_over() {
-    let sealed = VersionedServer::start(Protocol::Grpc, Behavior::Current).await;
-    let other = VersionedServer::start(Protocol::Grpc, Behavior::Current).await;
+    let sealed = NamespaceServer::start(Protocol::Grpc, Behavior::Confirms).await;
+    let other = NamespaceServer::start(Protocol::Grpc, Behavior::Confirms).await;
     let client = || {
         let error = error_status(Code::Unavailable, "SEALED", Some("no"));
         sealed.state().failures.push_back(error);

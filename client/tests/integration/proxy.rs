@@ -52,8 +52,6 @@ pub struct State {
     /// The number of requests that get a 503 before the proxy has a server.
     pub outage: usize,
     pub rejects_grpc_web: bool,
-    /// The value of `rejects_grpc_web` for each request in turn.
-    pub round_robin: Vec<bool>,
     /// The prefix of the paths whose trailers are forwarded.
     pub grpc_paths: Option<&'static str>,
     /// The prefix of the paths that the proxy rejects with a gRPC status of its own.
@@ -227,11 +225,6 @@ impl Proxy {
             .is_some_and(|prefix| request.uri().path().starts_with(prefix))
         {
             return Some(tonic::Status::unimplemented("").into_http());
-        }
-
-        if let Some(&rejects) = state.round_robin.first() {
-            state.rejects_grpc_web = rejects;
-            state.round_robin.rotate_left(1);
         }
 
         let rejection = Response::builder().status(415).header("grpc-status", "12");

@@ -8,7 +8,7 @@ use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::{
     fake::error_status,
-    versioned_server::{Behavior, Protocol, VersionedServer},
+    namespace_server::{Behavior, NamespaceServer, Protocol},
 };
 
 fn interrupted(applied: &str) -> Status {
@@ -38,7 +38,7 @@ async fn outcome<T>(
     failures: impl IntoIterator<Item = Status>,
     call: impl AsyncFnOnce(&Client) -> Result<T, Error>,
 ) -> Result<(), Applied> {
-    let server = VersionedServer::start(Protocol::Grpc, Behavior::Current).await;
+    let server = NamespaceServer::start(Protocol::Grpc, Behavior::Confirms).await;
     server.state().failures.extend(failures);
 
     let client = crate::builder().address(&server.url).build().unwrap();

@@ -1,5 +1,5 @@
-//! A server that can be restarted as another release at the same address. It records each call's
-//! namespace, and responds with an empty message.
+//! A server with a chosen response to the namespace check. It records each call's namespace, and
+//! responds with an empty message.
 
 use std::{
     collections::VecDeque,
@@ -25,21 +25,18 @@ use tonic::{Status, body::Body};
 
 use crate::fake::error_status;
 
-/// How the server responds to probes, and to the check for namespace support.
+/// How the server responds to the namespace check.
 #[derive(Clone, Copy, Debug, Default)]
 pub enum Behavior {
     #[default]
-    Current,
-    IgnoresNamespaces,
-    RejectsNamespaces,
-    Upgrading,
+    Confirms,
+    /// A proxy removes the header.
     DropsHeader,
+    /// A proxy sets the header to `shop/`.
+    SetsHeader,
+    Rejects(Code),
     Sealed,
     Hung,
-    /// An agent up to 0.5.0 whose cluster is down. It serves calls from its cache, but relays probes.
-    OldAgentInOutage,
-    /// A server that responds to no health check.
-    HungHealthCheck,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -59,7 +56,7 @@ pub struct State {
     pub failures: VecDeque<Status>,
 }
 
-pub struct VersionedServer {
+pub struct NamespaceServer {
     pub url: String,
     protocol: Protocol,
     state: Mutex<State>,
@@ -67,7 +64,7 @@ pub struct VersionedServer {
     restarts: watch::Sender<()>,
 }
 
-impl VersionedServer {
+impl NamespaceServer {
     pub async fn start(protocol: Protocol, behavior: Behavior) -> Arc<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = Arc::new(Self {
@@ -86,15 +83,10 @@ impl VersionedServer {
         self.state.lock().unwrap()
     }
 
-    /// Closes all connections gracefully, so that no call fails, and clears the records.
-    pub async fn restart(&self, behavior: Behavior) {
+    /// Closes all connections gracefully, so that no call fails.
+    pub async fn restart(&self) {
         self.restarts.send_replace(());
         self.restarts.closed().await;
-
-        *self.state() = State {
-            behavior,
-            ..State::default()
-        };
     }
 
     async fn listen(self: Arc<Self>, listener: TcpListener) {
@@ -136,14 +128,13 @@ impl VersionedServer {
         let (head, body) = request.into_parts();
         let namespace = head.headers.get(NAMESPACE_HEADER);
         let namespace = namespace.map_or("", |value| value.to_str().unwrap());
-        let body = tokio::spawn(body.collect());
+        tokio::spawn(body.collect());
 
         let result = if head.uri.path() == proto::CheckNamespaceSupportRequest::METHOD {
             assert!(!head.headers.contains_key("authorization"));
             self.check(namespace).await
         } else if head.headers.contains_key(PROBE_HEADER) {
-            let body = body.await.unwrap().unwrap_or_default().to_bytes();
-            self.probe(head.uri.path(), &body).await
+            Ok(Vec::new())
         } else {
             self.record(namespace)
         };
@@ -152,26 +143,6 @@ impl VersionedServer {
             Ok(message) => self.success(&head.headers, &message),
             Err(status) => status.into_http(),
         })
-    }
-
-    async fn probe(&self, path: &str, body: &[u8]) -> Result<Vec<u8>, Status> {
-        let behavior = self.state().behavior;
-        let is_health_check = !path.starts_with("/tenure.v1.");
-        let is_one_message = body
-            .get(4)
-            .is_some_and(|length| body.len() == 5 + usize::from(*length));
-
-        match behavior {
-            Behavior::OldAgentInOutage if is_health_check || is_one_message => pending().await,
-            Behavior::OldAgentInOutage => Err(error_status(
-                Code::Unimplemented,
-                "COMPRESSED_MESSAGE",
-                None,
-            )),
-            Behavior::HungHealthCheck if is_health_check => pending().await,
-            Behavior::HungHealthCheck => Err(Status::unimplemented("")),
-            _ => Ok(Vec::new()),
-        }
     }
 
     fn record(&self, namespace: &str) -> Result<Vec<u8>, Status> {
@@ -183,27 +154,20 @@ impl VersionedServer {
     async fn check(&self, namespace: &str) -> Result<Vec<u8>, Status> {
         self.state().checks += 1;
         let behavior = self.state().behavior;
-        let echo = proto::CheckNamespaceSupportResponse {
-            namespace_path: namespace.to_owned(),
+
+        let received = match behavior {
+            Behavior::Confirms => namespace,
+            Behavior::DropsHeader => "",
+            Behavior::SetsHeader => "shop/",
+            Behavior::Rejects(code) => return Err(error_status(code, "REJECTED", None)),
+            Behavior::Sealed => return Err(error_status(Code::Unavailable, "SEALED", None)),
+            Behavior::Hung => pending().await,
         };
 
-        match behavior {
-            Behavior::Current => Ok(echo.encode_to_vec()),
-            Behavior::DropsHeader => Ok(Vec::new()),
-            Behavior::IgnoresNamespaces => {
-                Err(error_status(Code::Unimplemented, "UNKNOWN_METHOD", None))
-            }
-            Behavior::RejectsNamespaces => Err(error_status(Code::NotFound, "NO_NAMESPACE", None)),
-            Behavior::Upgrading => Err(error_status(
-                Code::FailedPrecondition,
-                "CLUSTER_VERSION_TOO_LOW",
-                None,
-            )),
-            Behavior::Sealed => Err(error_status(Code::Unavailable, "SEALED", None)),
-            Behavior::Hung | Behavior::OldAgentInOutage | Behavior::HungHealthCheck => {
-                pending().await
-            }
-        }
+        let response = proto::CheckNamespaceSupportResponse {
+            namespace_path: received.to_owned(),
+        };
+        Ok(response.encode_to_vec())
     }
 
     fn success(&self, request_headers: &HeaderMap, message: &[u8]) -> Response<Body> {
