@@ -27,8 +27,8 @@ const RETRY_WINDOW: Duration = Duration::from_secs(3);
 #[command(next_help_heading = "Connection")]
 pub(crate) struct ConnectionArgs {
     /// Server address (https://host:port, or http://host:port without TLS), or several separated by
-    /// commas. Single-node commands (status, audit, operator init, unseal, seal, raft join) use the first.
-    /// For a Unix socket, use unix:///path.
+    /// commas. Single-node commands (status, audit except hash, operator init, unseal, seal, raft join) use
+    /// the first. For a Unix socket, use unix:///path.
     /// Default: https://127.0.0.1:8200. Environment: TENURE_AGENT_ADDR, VAULT_AGENT_ADDR,
     /// TENURE_ADDR or VAULT_ADDR, in that order
     #[arg(long, value_name = "URL[,URL]")]

@@ -104,35 +104,28 @@ impl Namespaces {
 }
 
 /// Returns the client for Tenure's root, and the key of the state file.
-async fn open_root(mut target: Target) -> Result<(Target, Zeroizing<String>), SetupError> {
+async fn open_root(target: Target) -> Result<(Target, Zeroizing<String>), SetupError> {
     let key = target.uuid().await.map_err(|error| {
         SetupError::Rejected(format!("Error reading Tenure's mounts: {}", error.problem))
     })?;
 
-    let version = check_cluster_version(&target).await?;
-    target.supports_mfa = version >= u64::from(ClusterVersion::V7.get());
-    target.supports_namespaces = version >= u64::from(ClusterVersion::V8.get());
-    target.supports_adoption = version >= u64::from(ClusterVersion::V9.get());
+    check_cluster_version(&target).await?;
     Ok((target, key))
 }
 
-/// Like [`open_root`], for a namespace. Its existence proves cluster version 8. Its own tokens
-/// cannot read the exact version, so only a write shows whether it can adopt a password.
+/// Like [`open_root`], for a namespace, whose tokens cannot read the cluster version.
 async fn open_namespace(
     root: &Target,
     path: &str,
 ) -> Result<(Target, Zeroizing<String>), SetupError> {
-    let mut target = root
+    let target = root
         .in_namespace(path)
         .map_err(|error| SetupError::Local(format!("Error: {}", error.problem)))?;
-    target.supports_mfa = true;
-    target.supports_namespaces = true;
-    target.supports_adoption = true;
 
     let key = target.uuid().await.map_err(|error| {
         SetupError::Rejected(format!(
             "Error reading the mounts of Tenure's namespace {path}: {}. Check the token, or \
-             create the namespace with `tenure namespace create`, which requires cluster version 8",
+             create the namespace with `tenure namespace create`",
             error.problem
         ))
     })?;
@@ -188,19 +181,18 @@ fn pair_name(
 }
 
 /// Checks that Tenure can store the settings that make policies and aliases behave as on the source.
-/// Returns its cluster version.
-async fn check_cluster_version(target: &Target) -> Result<u64, SetupError> {
+async fn check_cluster_version(target: &Target) -> Result<(), SetupError> {
     let status = target.read("sys/cluster-version").await;
     let status = status.and_then(|data| data.map(|data| data.parse::<Value>()).transpose());
     let status = status.map_err(|Error { problem, .. }| {
         SetupError::Rejected(format!("Error reading Tenure's cluster version: {problem}"))
     })?;
-    let required = ClusterVersion::V5;
+    let required = ClusterVersion::MINIMUM;
     let version = status.unwrap_or_default()["cluster_version"]
         .as_u64()
         .unwrap_or_default();
     if version >= u64::from(required.get()) {
-        Ok(version)
+        Ok(())
     } else {
         Err(SetupError::Local(format!(
             "Error: a migration requires cluster version {required}: upgrade every node, then run \

@@ -19,10 +19,8 @@ const KEYS: &str = "identity/oidc/key/";
 const ROLES: &str = "identity/oidc/role/";
 
 pub(crate) async fn copy(migration: &Migration) {
-    // An older release of Tenure has no such path.
-    if let Some(Some(_)) = migration.step(CONFIG, migration.source.read(CONFIG)).await {
-        copy_one(migration, Kind::Settings, CONFIG, config).await;
-    }
+    copy_one(migration, Kind::Settings, CONFIG, config).await;
+
     let directories: [(Kind, &str, Adapt); 2] =
         [(Kind::Settings, KEYS, key), (Kind::Roles, ROLES, role)];
     for (kind, directory, adapt) in directories {

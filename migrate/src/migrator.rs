@@ -143,9 +143,6 @@ impl Migrator {
 
 async fn rehearse(dry_run: &Migration, mut root: Target) -> Result<Tree, Error> {
     root.allow_writes();
-    root.supports_mfa = true;
-    root.supports_namespaces = dry_run.target.supports_namespaces;
-    root.supports_adoption = dry_run.target.supports_adoption;
     // Unlike a new cluster, a development server has a mount.
     root.delete("sys/mounts/secret").await?;
 

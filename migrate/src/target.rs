@@ -18,12 +18,6 @@ use crate::{
 pub(crate) struct Target {
     http: Rc<Http>,
     is_writable: bool,
-    /// Whether its cluster version allows login MFA.
-    pub supports_mfa: bool,
-    /// Whether its cluster version allows namespaces.
-    pub supports_namespaces: bool,
-    /// Whether its cluster version allows a static role to adopt a password. True if unknown.
-    pub supports_adoption: bool,
     /// The namespace's path from Tenure's root.
     pub namespace: String,
 }
@@ -33,9 +27,6 @@ impl Target {
         Self {
             http: Rc::new(Http::new("Tenure", transport)),
             is_writable: false,
-            supports_mfa: false,
-            supports_namespaces: false,
-            supports_adoption: false,
             namespace: String::new(),
         }
     }

@@ -22,7 +22,6 @@ from content import READ_ONLY
 from launcher import DevServer, dev_server, wait_for
 from main import data, same, stage
 from postgres import Postgres
-from tree import root_only_proxy, with_cluster_version
 
 STATEMENT = """ALTER ROLE "{{name}}" PASSWORD '{{password}}'"""
 PASSWORD_POLICY = 'length = 24\nrule "charset" { charset = "abcdefghijklmnopqrstuvwxyz" }'
@@ -387,9 +386,6 @@ def check_obstacles(scene: Scene, mount: str) -> None:
         check_not_copied("self-managed", status=2)
         scene.source.call("DELETE", connection)
         scene.write_connection(scene.source, connection)
-
-    with root_only_proxy(scene.target, with_cluster_version(scene.target, 8)) as address:
-        check_not_copied("cluster version 9", f"-address={address}")
 
     check_not_copied("password is excluded", f"-exclude={mount}/static-creds")
 

@@ -399,19 +399,18 @@ def root_only_proxy(server: DevServer, responses: dict[str, tuple[int, Any]]) ->
         proxy.shutdown()
 
 
-def with_cluster_version(server: DevServer, version: int) -> dict[str, tuple[int, Any]]:
+def check_target_below_minimum_version(migrate: Migrate, source: DevServer, target: DevServer) -> None:
     path = "sys/cluster-version"
-    return {path: (200, {"data": data(server, path) | {"cluster_version": version}})}
+    with root_only_proxy(target, {path: (200, {"data": data(target, path) | {"cluster_version": 8}})}) as address:
+        assert "requires cluster version 9" in migrate.output(f"-address={address}", status=1).stderr
+
+    assert not exists(target, "kv/app")
 
 
-def check_target_without_namespaces(migrate: Migrate, source: DevServer, target: DevServer) -> None:
+def check_proxy_drops_namespace(migrate: Migrate, source: DevServer, target: DevServer) -> None:
     post(source, "shop/kv/private", value=MARKER)
 
-    with root_only_proxy(target, with_cluster_version(target, 7)) as address:
-        same(predicted(migrate, f"-address={address}", status=2).paths("failed", "version 8"), {"bank/", "shop/"})
-        assert migrate.run(f"-address={address}", "-exclude=sys/namespaces").document["verified"]
-
-    with root_only_proxy(target, with_cluster_version(target, 8)) as address:
+    with root_only_proxy(target, {}) as address:
         same(migrate.run(f"-address={address}", status=2).paths("failed", "reach its parent"), {"bank/", "shop/"})
         assert "proxy" in migrate.output(f"-address={address}", "-namespace=shop", status=1).stderr
 

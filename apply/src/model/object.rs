@@ -232,11 +232,6 @@ impl Object {
         self.written.contains_key(field) || self.secrets.contains_key(field)
     }
 
-    /// Returns whether the file gives a quota's `inheritable` another value than its default.
-    pub fn overrides_inheritance(&self) -> bool {
-        self.is_given(system::INHERITABLE) && system::overrides_inheritance(&self.values)
-    }
-
     /// Returns the field that a problem of the form `field: …` names.
     pub fn field_named_in<'p>(&self, problem: &'p str) -> Option<&'p str> {
         let (name, _) = problem.split_once(": ")?;

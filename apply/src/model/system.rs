@@ -16,7 +16,7 @@ use tenure_core::{
     policy,
     quota::QuotaPath,
     types::{
-        ClusterVersion, Meta, PolicySet,
+        Meta, PolicySet,
         limits::{MOUNT_DESCRIPTION_BYTES_MAX, RATE_INTERVAL_SECONDS_MAX},
     },
 };
@@ -270,18 +270,6 @@ fn is_inheritable_by_default(path: &str) -> bool {
 pub(crate) fn overrides_inheritance(values: &Values) -> bool {
     let is_inheritable = values.get(INHERITABLE).is_some_and(|value| value == true);
     is_inheritable != is_inheritable_by_default(values.get("path").map_or("", text))
-}
-
-/// Returns the feature of a policy's text that needs a raised cluster version, and that version.
-pub(crate) fn gated_policy_feature(
-    address: &Address,
-    values: &Values,
-) -> Option<(&'static str, ClusterVersion)> {
-    if !matches!(address.r#type.kind, Kind::Policy) {
-        return None;
-    }
-    let policy = policy::parse(&with_sample_ids(text(values.get("policy")?))).ok()?;
-    Some((policy.v5_feature()?, ClusterVersion::V5))
 }
 
 /// Returns why the server would reject an object of these types, as `field: problem`.

@@ -283,7 +283,7 @@ fn write_fields(
         } else if address.kind() == Kind::GroupAlias && field.name == "auth" {
             // It is the block's label.
         } else if field.name == INHERITABLE && !overrides_inheritance(&stored.values) {
-            // Releases before 0.6.0 reject the field.
+            // It has the default for the quota's path.
         } else if value.is_some()
             || field.required
             || field.name == INHERITABLE

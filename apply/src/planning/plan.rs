@@ -25,9 +25,8 @@ use crate::{
         issuer,
         mfa::ENFORCEMENTS_PATH,
         object::Objects,
-        schema::{self, Kind, Mounts},
+        schema::{Kind, Mounts},
         stored::Stored,
-        system,
     },
     reading::{
         api::Api,
@@ -87,8 +86,7 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
         .extend(mfa_failure.map(|reason| format!("login MFA is not compared or pruned: {reason}")));
 
     if !plan.is_empty() {
-        let status = api.get("sys/cluster-version").await.unwrap_or_default();
-        plan.check_cluster_version(status["cluster_version"].as_u64().unwrap_or(u64::MAX))?;
+        require_minimum_version(api).await?;
         plan.compare_access(api, token.unwrap_or_default()).await?;
     }
     plan.check_mfa_is_known(options);
@@ -343,54 +341,20 @@ impl Plan {
             }
         }
     }
+}
 
-    fn check_cluster_version(&self, version: u64) -> Result<()> {
-        let mut errors = Error::default();
-        for object in self
-            .changes
-            .iter()
-            .filter_map(|change| change.object.as_ref())
-        {
-            let backend = schema::backend(&object.address, &object.values);
-            let is_identity = object.address.mount == schema::IDENTITY;
-            let is_namespace = object.address.kind() == Kind::Namespace;
-            let fields = object
-                .address
-                .r#type
-                .fields
-                .iter()
-                .filter(|field| object.values.contains_key(field.name));
-            let mut required = fields
-                .map(|field| (field.name, field.min_cluster_version))
-                .chain(backend.map(|backend| ("type", backend.min_cluster_version)))
-                .chain(is_identity.then_some(("resource", ClusterVersion::V5)))
-                .chain(is_namespace.then_some(("namespace", ClusterVersion::V8)))
-                .chain(
-                    object
-                        .overrides_inheritance()
-                        .then_some((system::INHERITABLE, ClusterVersion::V8)),
-                )
-                .chain(
-                    object
-                        .address
-                        .is_mfa()
-                        .then_some(("login MFA", ClusterVersion::V7)),
-                )
-                .chain(system::gated_policy_feature(
-                    &object.address,
-                    &object.values,
-                ));
+/// Fails if the cluster reports a version at which it would not store every setting. The token need
+/// not be allowed to read the version.
+async fn require_minimum_version(api: Api<'_>) -> Result<()> {
+    let status = api.get("sys/cluster-version").await.unwrap_or_default();
+    let required = ClusterVersion::MINIMUM;
 
-            if let Some((field, needed)) =
-                required.find(|(_, needed)| u64::from(needed.get()) > version)
-            {
-                errors.add(object.error(&format!(
-                    "{field}: requires cluster version {needed}: upgrade every node, then run `{RAISE_COMMAND}`"
-                )));
-            }
-        }
-
-        errors.into_result()
+    match status["cluster_version"].as_u64() {
+        Some(version) if version < u64::from(required.get()) => Err(Error::new(format!(
+            "a plan requires cluster version {required}, but the cluster is at version {version}: \
+             upgrade every node, then run `{RAISE_COMMAND}`"
+        ))),
+        _ => Ok(()),
     }
 }
 

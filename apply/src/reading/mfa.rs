@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{
     api::{Api, concurrently, key_info},
-    cluster::{BoxFuture, Method, Request},
+    cluster::{BoxFuture, Method},
     snapshot::Snapshot,
 };
 use crate::{
@@ -15,33 +15,30 @@ use crate::{
         address::{Address, join},
         mfa::{self, ENFORCEMENTS_PATH, IdList, METHODS_PATH},
         object::Objects,
+        schema::Kind,
         value::{strings, text},
     },
 };
-
-/// The major and minor version of the first release with login MFA.
-const FIRST_RELEASE: (u64, u64) = (0, 5);
 
 /// Objects, each with the data of its read response.
 type Found = Vec<(Address, Value)>;
 
 impl Snapshot {
-    /// Reads login MFA, after all other objects. Returns the reason if it cannot be read. A server
-    /// without MFA has nothing to read. Either is an error only if an MFA object is `declared`.
+    /// Reads login MFA, after all other objects. Returns the reason if it cannot be read, which is
+    /// an error only if an MFA object is `declared`.
     pub async fn read_mfa(&mut self, api: Api<'_>, declared: &Objects) -> Result<Option<String>> {
+        self.require_enrollments()?;
+
         let first = declared.values().find(|object| object.address.is_mfa());
         let mut found = match (read_all(api).await, first) {
             (Ok(found), _) => found,
             (Err(error), _) if !matches!(error.status, Some(403..=405 | 501)) => return Err(error),
             (Err(error), None) => {
-                let may_have_mfa = error.status != Some(404) && !predates_mfa(api).await;
-                self.unknown_mfa = may_have_mfa.then(|| error.to_string());
+                self.unknown_mfa = Some(error.to_string());
                 return Ok(self.unknown_mfa.clone());
             }
             (Err(error), Some(object)) => {
-                return Err(object.error(&format!(
-                    "needs a server with login MFA, and permission to list and read it: {error}"
-                )));
+                return Err(object.error(&format!("failed to read login MFA: {error}")));
             }
         };
 
@@ -55,6 +52,20 @@ impl Snapshot {
         self.find_stale_targets(api, &found).await?;
         self.add_all(found);
         Ok(None)
+    }
+
+    /// Fails if an entity lacks its list of methods, which must not be taken for an empty one.
+    fn require_enrollments(&self) -> Result<()> {
+        let stored = self.objects.values().chain(&self.unmanaged);
+        let mut entities = stored.filter(|one| one.address.kind() == Kind::Entity);
+
+        match entities.find(|entity| entity.data.get("mfa_method_ids").is_none()) {
+            Some(entity) => Err(Error::new(format!(
+                "failed to read {}: the response has no mfa_method_ids",
+                entity.address
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// An ancestor's method is listed too, but is not this namespace's to export or prune.
@@ -125,24 +136,6 @@ impl Snapshot {
             .filter(|id| !self.names.has_id(id))
             .collect()
     }
-}
-
-/// Returns whether the server is known to have no MFA. It checks policies before it looks for a
-/// path, so a denial does not show that.
-async fn predates_mfa(api: Api<'_>) -> bool {
-    release(api)
-        .await
-        .is_some_and(|release| release < FIRST_RELEASE)
-}
-
-/// Returns the server's major and minor version, which every caller can read.
-async fn release(api: Api<'_>) -> Option<(u64, u64)> {
-    let request = Request::new(Method::Get, "sys/seal-status", String::new());
-    let response = api.0.send(request).await.ok()?;
-    let status: Value = serde_json::from_slice(&response.body).ok()?;
-
-    let mut parts = text(&status["tenure_version"]).split('.');
-    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
 async fn read_all(api: Api<'_>) -> Result<Found> {

@@ -17,14 +17,14 @@ use crate::{
 };
 
 const COUNT_PATH: &str = "auth/token/count";
+const DENIED: &str =
+    "existing tokens cannot be listed without list and sudo on auth/token/accessors";
 
 /// The existing tokens, or the reason why they are not known.
 #[derive(Default)]
 pub(crate) struct ExistingTokens {
     pub groups: BTreeMap<TokenGroup, Tally>,
     pub unlisted: Option<&'static str>,
-    /// Whether the server is too old to return [`TokenGroup::ancestor_entity_ids`].
-    pub lacks_ancestors: bool,
 }
 
 /// What the tokens of a group have in common.
@@ -91,11 +91,20 @@ impl ExistingTokens {
             };
             let page = match api.send_request(request).await {
                 Ok(reply) => reply.data,
-                Err(error) => return Self::for_error(error),
+                Err(error) if error.status == Some(403) => {
+                    return Ok(Self {
+                        unlisted: Some(DENIED),
+                        ..Self::default()
+                    });
+                }
+                Err(error) => return Err(error),
             };
-            let (Some(groups), Some(next)) =
-                (page["groups"].as_array(), page["next_page_token"].as_str())
-            else {
+
+            // A missing list of ancestors must not be taken for an empty one.
+            let is_complete = |group: &Value| group.get("ancestor_entity_ids").is_some();
+            let groups = page["groups"].as_array();
+            let groups = groups.filter(|groups| groups.iter().all(is_complete));
+            let (Some(groups), Some(next)) = (groups, page["next_page_token"].as_str()) else {
                 return Err(Error::new(format!(
                     "failed to read {COUNT_PATH}: unexpected response"
                 )));
@@ -158,22 +167,6 @@ impl ExistingTokens {
         Ok(blocked)
     }
 
-    fn for_error(error: Error) -> Result<Self> {
-        let reason = match error.status {
-            Some(403) => {
-                "existing tokens cannot be listed without list and sudo on auth/token/accessors"
-            }
-            Some(404 | 405) => {
-                "existing tokens cannot be listed, because the server is older than 0.5.0"
-            }
-            _ => return Err(error),
-        };
-        Ok(Self {
-            unlisted: Some(reason),
-            ..Self::default()
-        })
-    }
-
     fn add(&mut self, data: &Value) {
         let group = TokenGroup {
             entity_id: text(&data["entity_id"]).to_owned(),
@@ -185,7 +178,6 @@ impl ExistingTokens {
                 .map(str::to_owned)
                 .collect(),
         };
-        self.lacks_ancestors |= data.get("ancestor_entity_ids").is_none();
 
         let expiry = text(&data["expire_time"])
             .split(['.', 'Z'])

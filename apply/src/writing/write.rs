@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 
 use serde_json::{Map, Value, json};
-use tenure_core::cluster_version::RAISE_COMMAND;
 
 use super::new_issuer;
 use crate::{
@@ -14,10 +13,9 @@ use crate::{
         issuer, mfa,
         names::Names,
         namespace::label,
-        object::Object,
         schema::Kind,
         stored::Stored,
-        system::{INHERITABLE, LOCKOUT, MOUNT_ATTRIBUTES, overrides_inheritance},
+        system::{LOCKOUT, MOUNT_ATTRIBUTES},
         value::differs,
     },
     planning::{
@@ -273,7 +271,7 @@ impl Writer<'_> {
                 .map(|(field, secret)| (field.clone(), secret.as_str().into())),
         );
         self.write(change, current.as_ref(), body).await?;
-        self.check_inheritance(change).await?;
+        self.require_stored()?;
 
         let has_id = matches!(
             address.kind(),
@@ -289,23 +287,14 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Fails if the server ignored `inheritable`. The plan detects that only if its token can read
-    /// the cluster version.
-    async fn check_inheritance(&self, change: &Change) -> Result<()> {
-        if change
-            .object
-            .as_ref()
-            .is_some_and(Object::overrides_inheritance)
-            && let Some(stored) = self.read(change).await?
-            && !overrides_inheritance(&stored.values)
-        {
-            return Err(Error::new(format!(
-                "the quota was stored without {INHERITABLE}, which requires cluster version 8: \
-                 upgrade every node, then run `{RAISE_COMMAND}`"
-            )));
-        }
+    /// Fails if the server warns that its cluster version does not let it store a setting.
+    fn require_stored(&self) -> Result<()> {
+        let mut warnings = self.warnings.iter();
 
-        Ok(())
+        match warnings.find(|warning| warning.contains("requires cluster version")) {
+            Some(warning) => Err(Error::new(warning.clone())),
+            None => Ok(()),
+        }
     }
 
     async fn write(

@@ -183,12 +183,5 @@ impl Coverage {
 }
 
 fn listing_failure(error: &Error) -> Failure {
-    let failure = Failure::call("listing namespaces", error);
-
-    if error.code() == Code::Unimplemented || error.message().starts_with("listing: unknown value")
-    {
-        failure.with_note("-recursive requires Tenure 0.7.0 or later on the server.")
-    } else {
-        failure
-    }
+    Failure::call("listing namespaces", error)
 }

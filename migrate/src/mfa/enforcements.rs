@@ -6,8 +6,7 @@ use tenure_access_model::{Enforcement, Profile};
 use tenure_backends::LoginSupport;
 
 use super::{
-    EnforcementPair, LoginMfa, coverage::Coverage, hold, inheritance, methods, retention,
-    view::TargetView,
+    EnforcementPair, LoginMfa, coverage::Coverage, hold, inheritance, retention, view::TargetView,
 };
 use crate::{
     error::Result,
@@ -29,9 +28,6 @@ pub(super) async fn copy(
     let mut planned = Enforcement::default();
 
     let step = async {
-        if !migration.target.supports_mfa {
-            return Ok(methods::skip_for_version(migration, path));
-        }
         if path == hold::PATH {
             return Ok(hold::skip_reserved(migration, path));
         }

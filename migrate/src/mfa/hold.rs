@@ -32,7 +32,7 @@ const STEP: &str = "The suspension of logins";
 pub(super) async fn begin(mfa: &mut LoginMfa<'_>, view: &TargetView<'_>) {
     let migration = mfa.migration;
     let is_waived = migration.options.allow_missing_mfa && migration.skips(PATH);
-    if is_waived || !is_available(migration) {
+    if is_waived || migration.is_rehearsal {
         return;
     }
 
@@ -126,7 +126,7 @@ pub(super) async fn finish(mfa: &LoginMfa<'_>) {
         }
         remember(mfa)
     };
-    let is_settled = is_available(migration) && migration.step(STEP, settle).await.is_some();
+    let is_settled = !migration.is_rehearsal && migration.step(STEP, settle).await.is_some();
 
     for mount in open {
         let is_held = is_settled && managed_accessor(migration, mount).is_some();
@@ -142,10 +142,6 @@ pub(super) fn skip_reserved(migration: &Migration, path: &str) -> Outcome {
         "Finish the migration into the source, or use another name there.",
     );
     Outcome::Skipped
-}
-
-fn is_available(migration: &Migration) -> bool {
-    migration.target.supports_mfa && !migration.is_rehearsal
 }
 
 /// Returns Tenure's accessor for an auth method that this run or an earlier one has copied.

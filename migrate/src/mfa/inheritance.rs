@@ -53,7 +53,7 @@ pub(super) async fn types_in_use(
     types: &BTreeSet<String>,
 ) -> Result<BTreeSet<String>> {
     let mut in_use = BTreeSet::new();
-    if types.is_empty() || !migration.target.supports_namespaces {
+    if types.is_empty() {
         return Ok(in_use);
     }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use tenure_core::cluster_version::RAISE_COMMAND;
 
 use super::{METHODS, hold};
 use crate::{
@@ -114,16 +113,6 @@ async fn list(migration: &Migration, used: &BTreeSet<String>) -> Result<Vec<List
     Ok(methods.collect())
 }
 
-/// Reports that an MFA object is skipped, because Tenure's cluster version is too low.
-pub(super) fn skip_for_version(migration: &Migration, path: &str) -> Outcome {
-    migration.not_copied(
-        path,
-        "Login MFA requires cluster version 7.",
-        &format!("Upgrade every node, run `{RAISE_COMMAND}`, and run the migration again."),
-    );
-    Outcome::Skipped
-}
-
 /// Returns the ID of Tenure's method with this name, unless it is an ancestor's.
 pub(super) async fn find(migration: &Migration, name: &str) -> Result<Option<String>> {
     let methods = migration.target.key_info(METHODS).await?;
@@ -154,10 +143,6 @@ async fn find_copy(migration: &Migration, old_id: &str, name: &str) -> Result<Op
 }
 
 async fn copy_one(migration: &Migration, path: &str, method: &Listed) -> Result<Outcome> {
-    if !migration.target.supports_mfa {
-        return Ok(skip_for_version(migration, path));
-    }
-
     let old_id = method.id.as_str();
     let mut original = migration.source.fields(path).await?;
     if method.is_shadowed {

@@ -224,10 +224,6 @@ impl<'a> LoginMfa<'a> {
     /// Reads Tenure's enforcements, and records their members, before this run changes either.
     async fn read_copies(&mut self, view: &TargetView<'_>) -> Result<()> {
         let migration = self.migration;
-        if !migration.target.supports_mfa {
-            return Ok(());
-        }
-
         let server = Server::Target(&migration.target);
         let names = migration.target.list(ENFORCEMENTS).await?;
         let paths: BTreeSet<String> = names

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, rc::Rc};
 
-use tenure_core::{cluster_version::RAISE_COMMAND, namespace::parse_path};
+use tenure_core::namespace::parse_path;
 
 use super::{NAMESPACES, creation};
 use crate::{
@@ -149,7 +149,7 @@ async fn list_all_children(parent: &Migration) -> Result<Vec<String>> {
 /// Records the children that only Tenure has. The source's count as skipped until they are ready.
 async fn classify_children(parent: &Migration, originals: Option<&[String]>) -> Result<()> {
     let mut existing = Vec::new();
-    if parent.target.supports_namespaces && !parent.is_missing {
+    if !parent.is_missing {
         match parent.target.list(NAMESPACES).await {
             Err(error) if error.status == Some(403) => parent.note(
                 Level::UnverifiedAccess,
@@ -221,16 +221,6 @@ async fn open_child(
 
 /// Returns a child's path from Tenure's root.
 fn destination(parent: &Migration, name: &str) -> Result<String> {
-    if !parent.target.supports_namespaces {
-        return Err(Error::new(
-            "Namespaces require cluster version 8.",
-            format!(
-                "Upgrade every node, run `{RAISE_COMMAND}`, and run the migration again. To skip \
-                 all namespaces, use -exclude=sys/namespaces."
-            ),
-        ));
-    }
-
     let path = format!("{}{name}", parent.target.namespace);
     let problem = match parse_path(&path) {
         Ok(parsed) if parsed == path && name.matches('/').count() == 1 => return Ok(path),

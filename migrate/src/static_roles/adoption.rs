@@ -3,7 +3,6 @@
 use std::time::UNIX_EPOCH;
 
 use serde_json::Value;
-use tenure_core::cluster_version::RAISE_COMMAND;
 use zeroize::Zeroizing;
 
 use super::{
@@ -172,8 +171,6 @@ impl<'a> Adoption<'a> {
                 &format!("Tenure's static roles have no {credential_type} credentials."),
                 "Keep the role on the source, or move its clients to a password.",
             );
-        } else if !migration.target.supports_adoption {
-            self.report_low_version();
         } else if migration.skips(&self.credentials_path) {
             migration.not_copied(
                 &self.path,
@@ -185,14 +182,6 @@ impl<'a> Adoption<'a> {
         }
 
         false
-    }
-
-    fn report_low_version(&self) {
-        self.migration.not_copied(
-            &self.path,
-            "Adopting a static role's password requires cluster version 9.",
-            &format!("Upgrade every node, run `{RAISE_COMMAND}`, and run the migration again."),
-        );
     }
 
     /// Returns whether Tenure has the role's connection or, in a dry run, would. Reports if not.
@@ -283,14 +272,7 @@ impl<'a> Adoption<'a> {
         }
 
         let body = original.creation_body().into();
-        let warnings = match migration.target.write(&self.path, &body).await {
-            // A namespace's token cannot read the cluster version beforehand.
-            Err(error) if error.problem.contains("requires cluster version") => {
-                self.report_low_version();
-                return Ok(Outcome::Skipped);
-            }
-            response => response?.warnings,
-        };
+        let warnings = migration.target.write(&self.path, &body).await?.warnings;
         self.remember_role(Some(warnings))?;
 
         let copy = self.read_back().await?;

@@ -56,10 +56,7 @@ pub(super) async fn find(
             result => result?,
         };
 
-        let too_old = tokens
-            .lacks_ancestors
-            .then_some("the server is older than 0.7.0");
-        if let Some(reason) = tokens.unlisted.or(too_old) {
+        if let Some(reason) = tokens.unlisted {
             review
                 .incomplete
                 .push(format!("cannot find child tokens in {namespace}: {reason}"));

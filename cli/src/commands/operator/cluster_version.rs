@@ -58,15 +58,12 @@ async fn status(args: &CommonArgs, context: &mut Context<'_>) -> Result<(), Fail
 }
 
 fn status_report(status: GetClusterStatusResponse) -> Result<Report<StatusBody>, Failure> {
-    // An older server omits the cluster version, and cannot report what other members support.
-    let is_known = status.cluster_version != 0;
     let members = status.members.into_iter().map(|member| {
-        let state = member.state.filter(|_| is_known);
-        let supported = state.map(|state| state.supported_cluster_version);
+        let supported = member.state.map(|state| state.supported_cluster_version);
         (member.name, supported)
     });
     let body = StatusBody {
-        cluster_version: status.cluster_version.max(1),
+        cluster_version: status.cluster_version,
         supported_versions: members.collect(),
     };
     let rows = body.supported_versions.iter().map(|(name, supported)| {

@@ -1,7 +1,5 @@
 //! `tenure operator raft fence`: stops the members that a recovery removed.
 
-use std::num::NonZeroU64;
-
 use clap::Args;
 use serde_json::{Value, json};
 use tenure_client::proto::{FenceStatus, OldMember, OtherSurvivor, Recovery};
@@ -110,8 +108,7 @@ fn summary(status: &FenceStatus) -> String {
 
 /// Returns the next step for a recovery whose fence makes no progress by itself.
 fn advice(recovery: &Recovery) -> Option<String> {
-    // Release 0.5.0 reports no IDs.
-    let id = NonZeroU64::new(recovery.id)?;
+    let id = recovery.id;
 
     match recovery.fence.as_str() {
         "not_requested" => Some(format!(
@@ -144,9 +141,8 @@ fn survivor_row(survivor: &OtherSurvivor) -> Vec<String> {
 
 fn recovery_table(recovery: &Recovery) -> String {
     let time_or_unknown = |at: Option<_>| at.map_or_else(|| "unknown".to_owned(), time);
-    let id = NonZeroU64::new(recovery.id).map_or_else(|| "unknown".to_owned(), |id| id.to_string());
     let facts = key_values(&[
-        ("Recovery ID".to_owned(), id),
+        ("Recovery ID".to_owned(), recovery.id.to_string()),
         ("Recovered From".to_owned(), recovery.survivor.clone()),
         (
             "Recovered At".to_owned(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 use tenure_client::{
-    Client, Code, Error,
+    Client, Error,
     proto::{CheckedMember, StateCheck},
 };
 use tokio::time::sleep;
@@ -63,12 +63,7 @@ pub(crate) async fn run(args: VerifyArgs, context: &mut Context<'_>) -> Result<u
 
 /// Exits with 1 even if the server rejected the call, because 2 means that a state is faulty.
 fn failed(error: Error) -> Failure {
-    let failure = Failure::local(format!("Error verifying the state: {error}"));
-
-    if error.code() == Code::Unimplemented {
-        return failure.with_note("State checks need release 0.7.0 and cluster version 9.");
-    }
-    failure.with_hint(&error)
+    Failure::local(format!("Error verifying the state: {error}")).with_hint(&error)
 }
 
 async fn run_check(client: &Client) -> Result<StateCheck, Failure> {

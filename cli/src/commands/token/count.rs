@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use tenure_client::{Client, Code, Error, proto::CountTokensResponse, scanned_share};
+use tenure_client::{Client, Error, proto::CountTokensResponse, scanned_share};
 use tokio::time::{Instant, timeout_at};
 
 use super::{
@@ -73,7 +73,7 @@ pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8
     let tally = Tally::new(args.by, is_recursive);
     let tally = count_namespaces(tally, args.exact, &clients, &mut coverage)
         .await
-        .map_err(|error| failure(&error))?;
+        .map_err(|error| Failure::call("counting tokens", &error))?;
 
     let request_id = clients.first().and_then(Client::last_request_id);
     let report = tally.report(args.top, &coverage.warnings, request_id);
@@ -164,18 +164,6 @@ async fn count(
             },
         };
     }
-}
-
-fn failure(error: &Error) -> Failure {
-    let failure = Failure::call("counting tokens", error);
-    if error.code() != Code::Unimplemented {
-        return failure;
-    }
-
-    failure.with_note(
-        "This command requires Tenure 0.5.0 or later on the server. With an older one, use \
-         `tenure lease count -by=path auth/`.",
-    )
 }
 
 #[cfg(test)]

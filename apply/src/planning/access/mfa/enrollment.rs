@@ -37,17 +37,15 @@ const NAMING_FIELDS: [&str; 5] = [
     "username_as_alias",
 ];
 
-const NOT_REPORTED: &str = "this server does not report who is enrolled";
-
 /// The names of MFA methods.
 type Methods = BTreeSet<String>;
 
-/// One alias of an entity that is enrolled, or may be.
+/// One alias of an entity that is enrolled.
 struct Login<'a> {
     alias: Entry<'a>,
     entity: &'a str,
-    /// The entity's methods, if they are known.
-    enrolled: Option<&'a Methods>,
+    /// The entity's methods.
+    enrolled: &'a Methods,
     /// The key of the entity after the plan. `None` if the next login creates one.
     next_entity: Option<&'a str>,
 }
@@ -120,7 +118,7 @@ impl<'a> LossFinder<'a> {
     fn for_entity(&self, entity: &str) -> Vec<(String, String)> {
         let world = self.before.world;
         let enrolled = enrolled_methods(world, entity);
-        if enrolled.as_ref().is_some_and(Methods::is_empty) {
+        if enrolled.is_empty() {
             return Vec::new();
         }
 
@@ -129,7 +127,7 @@ impl<'a> LossFinder<'a> {
             let login = Login {
                 alias,
                 entity,
-                enrolled: enrolled.as_ref(),
+                enrolled: &enrolled,
                 next_entity: self.next_entity(entity, alias),
             };
             found.extend(
@@ -139,9 +137,9 @@ impl<'a> LossFinder<'a> {
         }
 
         if found.is_empty()
-            && let Some((entry, enrolled)) = world.objects.get(entity).zip(enrolled.as_ref())
+            && let Some(entry) = world.objects.get(entity)
         {
-            let text = self.destroyed_secrets(entity, enrolled);
+            let text = self.destroyed_secrets(entity, &enrolled);
             found.extend(text.map(|text| (entry.address.to_string(), text)));
         }
 
@@ -150,9 +148,7 @@ impl<'a> LossFinder<'a> {
 
     /// Returns the labels and texts of the changes that may affect people who cannot be named.
     fn for_unknown_people(&self) -> Vec<(String, String)> {
-        let world = self.before.world;
-        let mut entities = world.directory.entities.keys();
-        let is_reported = entities.all(|entity| enrolled_methods(world, entity).is_some());
+        let has_gaps = !self.before.world.snapshot.access_gaps.is_empty();
 
         let mut found = Vec::new();
         for change in self.engine.changes {
@@ -163,16 +159,11 @@ impl<'a> LossFinder<'a> {
                 found.push((change.address.to_string(), text));
             }
 
-            let reason = if !world.snapshot.access_gaps.is_empty() && can_take_factor(change) {
-                "not all enrollments could be read"
-            } else if !is_reported && is_method_deletion(change) {
-                NOT_REPORTED
-            } else {
-                continue;
-            };
-
-            let text = format!("may take a second factor from people who are not named: {reason}");
-            found.push((change.address.to_string(), text));
+            if has_gaps && can_take_factor(change) {
+                let text = "may take a second factor from people who are not named: not all \
+                            enrollments could be read";
+                found.push((change.address.to_string(), text.to_owned()));
+            }
         }
 
         found
@@ -181,16 +172,7 @@ impl<'a> LossFinder<'a> {
     fn describe(&self, login: &Login<'_>) -> Option<String> {
         let old = self.old_requirements(login);
         let new = self.new_requirements(login);
-
-        let Some(enrolled) = login.enrolled else {
-            let cause = self
-                .entity_change(login)
-                .or_else(|| self.naming_change(login))
-                .or_else(|| self.possible_method_change(&old, &new))?;
-            return Some(format!(
-                "may lose a second factor, because {cause} ({NOT_REPORTED})"
-            ));
-        };
+        let enrolled = login.enrolled;
 
         if self.may_follow_rename(login) {
             let cause = "the alias is renamed and the login may still report this name";
@@ -200,7 +182,7 @@ impl<'a> LossFinder<'a> {
 
         let usable = login
             .next_entity
-            .and_then(|entity| enrolled_methods(self.before.world, entity))
+            .map(|entity| enrolled_methods(self.before.world, entity))
             .unwrap_or_default();
         let unmet = new.iter().find(|one| !one.rule.accepts_any(&usable));
         let could_log_in = !old.is_empty() && old.iter().all(|one| one.rule.accepts_any(enrolled));
@@ -278,27 +260,6 @@ impl<'a> LossFinder<'a> {
             .naming_changes
             .get(login.alias.address.mount.as_str())?;
         Some(format!("the new {field} can give the login another entity"))
-    }
-
-    /// Returns why a code that satisfies `old` may stop working, whichever method it is from.
-    fn possible_method_change(
-        &self,
-        old: &[&Enforced<'_>],
-        new: &[&Enforced<'_>],
-    ) -> Option<String> {
-        if old.is_empty() {
-            return None;
-        }
-        if old
-            .iter()
-            .any(|one| one.rule.accepts_any(&self.deleted_methods))
-        {
-            return Some("the method is deleted".to_owned());
-        }
-
-        new.iter()
-            .find(|new| !old.iter().any(|old| old.rule.implies(&new.rule)))
-            .map(|new| format!("{} accepts other methods", new.entry.address))
     }
 
     fn old_requirements(&self, login: &Login<'_>) -> Vec<&Enforced<'a>> {
@@ -383,18 +344,16 @@ impl<'a> LossFinder<'a> {
     }
 }
 
-/// Returns `None` if the entity is new, or if the server does not report enrollments. A method that
-/// could not be read has its ID as its name.
-fn enrolled_methods(world: &World<'_>, entity: &str) -> Option<Methods> {
-    let ids = world
-        .objects
-        .get(entity)?
-        .stored?
-        .data
-        .get("mfa_method_ids")?;
-    let names = strings(ids).map(|id| world.snapshot.names.name(id).to_owned());
+/// Returns an entity's methods. A new entity has none. A method that could not be read has its ID
+/// as its name.
+fn enrolled_methods(world: &World<'_>, entity: &str) -> Methods {
+    let stored = world.objects.get(entity).and_then(|entry| entry.stored);
 
-    Some(names.collect())
+    stored
+        .into_iter()
+        .flat_map(|stored| strings(&stored.data["mfa_method_ids"]))
+        .map(|id| world.snapshot.names.name(id).to_owned())
+        .collect()
 }
 
 /// Returns an entity's aliases, apart from one at the token auth method, which has no login.

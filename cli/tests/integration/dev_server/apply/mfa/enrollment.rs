@@ -235,7 +235,7 @@ fn a_denied_read_does_not_hide_a_loss() {
     }
 }
 
-/// A server that does not report an entity's methods, like release 0.5.0.
+/// A server that does not report an entity's methods.
 struct WithoutEnrollments<'a>(&'a DevServer);
 
 impl Cluster for WithoutEnrollments<'_> {
@@ -255,35 +255,15 @@ impl Cluster for WithoutEnrollments<'_> {
 }
 
 #[tokio::test]
-async fn an_older_server_names_everyone_who_may_be_enrolled() {
+async fn a_plan_fails_if_enrollments_are_not_reported() {
     let (server, files) = start("");
-    let options = Options {
-        prune: true,
-        ..Options::default()
-    };
+    server.write("a.hcl", &(files + ENTITY));
+    let config = Config::load(&[server.home.path().join("a.hcl")]).unwrap();
 
-    for (files, cause) in [
-        (files.clone() + ENTITY, "the alias moves"),
-        (
-            files.replace("\"phone\"", "\"new\""),
-            "the method is deleted",
-        ),
-        (
-            files.replace("[\"phone\"]", "[\"spare\"]"),
-            "mfa_enforcement \"e\" accepts other",
-        ),
-    ] {
-        server.write("a.hcl", &files);
-        let config = Config::load(&[server.home.path().join("a.hcl")]).unwrap();
+    let cluster = WithoutEnrollments(&server);
+    let plan = tenure_apply::plan(&config, &cluster, &Options::default()).await;
 
-        let plan = tenure_apply::plan(&config, &WithoutEnrollments(&server), &options).await;
-
-        let line = format!("may lose a second factor, because {cause}");
-        assert_contains(
-            &plan.unwrap().to_string(),
-            &[LOGIN, &line, "does not report who is enrolled"],
-        );
-    }
+    assert_contains(&plan.err().unwrap().to_string(), &["no mfa_method_ids"]);
 }
 
 #[test]

@@ -236,10 +236,9 @@ fn no_new_access_fails_if_unreadable_mfa_could_be_affected() {
     }
 }
 
-/// A server that reports a release, and whose MFA paths fail with a status.
+/// A server whose MFA paths fail with a status.
 struct FailingMfa<'a> {
     server: &'a DevServer,
-    release: &'a str,
     status: u16,
 }
 
@@ -249,9 +248,6 @@ impl Cluster for FailingMfa<'_> {
         if request.path.starts_with("identity/mfa/") {
             response.status = self.status;
             response.body = br#"{"errors": ["the reason"]}"#.to_vec().into();
-        } else if request.path == "sys/seal-status" {
-            let status = json!({ "tenure_version": self.release });
-            response.body = status.to_string().into_bytes().into();
         }
 
         Box::pin(async { Ok(response) })
@@ -259,23 +255,20 @@ impl Cluster for FailingMfa<'_> {
 }
 
 #[tokio::test]
-async fn a_server_without_mfa_needs_no_warning_but_an_outage_fails() {
+async fn unreadable_mfa_is_reported_and_an_outage_fails() {
     let server = DevServer::start_empty();
 
-    for (files, release, status, is_ok, is_reported) in [
-        (PEOPLE, "0.4.0", 404, true, false),
-        (PEOPLE, "0.4.0", 403, true, false),
-        (PEOPLE, "0.5.0", 403, true, true),
-        (PEOPLE, "0.10.0", 405, true, true),
-        (PEOPLE, "", 403, true, true),
-        (PHONE, "0.4.0", 404, false, true),
-        (PEOPLE, "0.5.0", 503, false, true),
+    for (files, status, is_ok) in [
+        (PEOPLE, 403, true),
+        (PEOPLE, 404, true),
+        (PEOPLE, 405, true),
+        (PHONE, 404, false),
+        (PEOPLE, 503, false),
     ] {
         server.write("a.hcl", files);
         let config = Config::load(&[server.home.path().join("a.hcl")]).unwrap();
         let cluster = FailingMfa {
             server: &server,
-            release,
             status,
         };
 
@@ -283,11 +276,7 @@ async fn a_server_without_mfa_needs_no_warning_but_an_outage_fails() {
         assert_eq!(result.is_ok(), is_ok, "{files}");
 
         let output = result.map_or_else(|error| error.to_string(), |plan| plan.to_string());
-        assert_eq!(
-            output.contains("the reason"),
-            is_reported,
-            "{release} {status}: {output}"
-        );
+        assert!(output.contains("the reason"), "{status}: {output}");
     }
 }
 
