@@ -58,15 +58,6 @@ pub(super) fn select(
         && let Some((login, secrets)) = in_method.zip(in_cluster)
         && secrets.starts_with(login)
     {
-        // Up to release 0.6.0, the auth method's namespace also applied to secrets.
-        if login != secrets {
-            warnings.push(format!(
-                "vault: namespace: secrets are read and written in {secrets}, although the agent \
-                 logs in to {}; to use that namespace for secrets too, remove this key",
-                display(login)
-            ));
-        }
-
         return Ok(Namespaces {
             login: login.to_owned(),
             secrets: secrets.to_owned(),
@@ -76,7 +67,11 @@ pub(super) fn select(
     let selected = overridden.as_deref().or(in_method).or(in_cluster);
     let selected = selected.unwrap_or_default();
 
-    let name = display(selected);
+    let name = if selected.is_empty() {
+        "root"
+    } else {
+        selected
+    };
     for (stanza, configured) in [("auto_auth: method", in_method), ("vault", in_cluster)] {
         if configured.is_some_and(|configured| configured != selected) {
             warnings.push(format!(
@@ -89,8 +84,4 @@ pub(super) fn select(
         login: selected.to_owned(),
         secrets: selected.to_owned(),
     })
-}
-
-fn display(path: &str) -> &str {
-    if path.is_empty() { "root" } else { path }
 }

@@ -420,7 +420,7 @@ pub(super) fn read(
         disable_clustering: top.parse("disable_clustering", as_bool)?,
     };
     draft.cluster_name = top.parse("cluster_name", cluster_name)?;
-    draft.ui = read_ui(&mut top, &mut draft.warnings)?;
+    draft.ui = top.parse("ui", as_bool)?.map(|setting| setting.value);
     draft.default_lease_ttl = top.lenient_duration("default_lease_ttl")?;
     draft.max_lease_ttl = top.lenient_duration("max_lease_ttl")?;
     draft.default_max_request_duration = top.lenient_duration("default_max_request_duration")?;
@@ -446,17 +446,6 @@ pub(super) fn read_seal(
         warnings,
         ..Draft::default()
     })
-}
-
-/// Reads `ui`. Earlier releases accepted any value, so an invalid one must not prevent a start.
-fn read_ui(top: &mut Section, warnings: &mut Vec<String>) -> Result<Option<bool>, ConfigError> {
-    let setting = top.parse("ui", |value| Ok(as_bool(value)))?;
-    Ok(setting.map(|Configured { value, origin }| {
-        value.unwrap_or_else(|problem| {
-            warnings.push(format!("{origin}: ui: {problem}; the console is disabled"));
-            false
-        })
-    }))
 }
 
 fn cluster_name(value: &Value) -> Result<String, String> {

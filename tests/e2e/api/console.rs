@@ -246,9 +246,7 @@ fn grpc_web_calls_are_audited_and_rate_limited() {
 #[ignore = "system: other programs"]
 fn without_the_setting_there_is_grpc_web_but_no_console() {
     run(async |scenario| {
-        // Earlier releases started with any value.
-        let cluster = start(scenario, options("ui = \"maybe\"\n")?).await?;
-        cluster.node(0)?.wait_for_log("the console is disabled").await?;
+        let cluster = start(scenario, options("")?).await?;
         for path in ["/", "/ui/", "/ui/app.js"] {
             assert_eq!(curl(&cluster, path, &[])?.status(), "404", "{path}");
         }
