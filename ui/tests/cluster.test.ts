@@ -131,15 +131,9 @@ test("cluster: a failed state check lists its findings, and a suspect member is 
 
 test("cluster: the page explains why there is no state check", {}, async (t) => {
   const page = await t.admin("leases");
-  const setVersion = (clusterVersion: number) =>
-    replaceResponse(page, "GetSealStatus", GetSealStatusResponseSchema, { status: { ha: { clusterVersion } } });
 
   await replaceResponse(page, "GetClusterStatus", GetClusterStatusResponseSchema, {});
-  await setVersion(8);
   await control(page, "Cluster").click();
-  await see(stateCheck(page), "require cluster version 9, and this cluster is at version 8");
-
-  await setVersion(9);
   await see(stateCheck(page), "No state check has finished yet");
 });
 

@@ -317,11 +317,10 @@ testAlone("thousands of entities take few requests, and a failed page is reporte
   await see(page, "it is unknown who is locked out");
 });
 
-test("mfa page: a status follows the entity's logins and what the server reports", { quick: true }, () => {
+test("mfa page: a status follows the entity's logins and enrollments", { quick: true }, () => {
   const user = { name: "ann", mount_accessor: "a", mount_path: "auth/staff/", mount_type: "userpass" };
   const entities = new Map([
     ["capital", { name: "", aliases: [{ ...user, name: "Ann" }], mfa_method_ids: ["second"] }],
-    ["older", { name: "", aliases: [{ ...user, mount_accessor: "b" }] }],
     ["token", { name: "", aliases: [{ ...user, mount_type: "token" }], mfa_method_ids: [] }],
     ["unmounted", { name: "", aliases: [{ ...user, mount_type: "" }], mfa_method_ids: [] }],
   ]);
@@ -339,6 +338,6 @@ test("mfa page: a status follows the entity's logins and what the server reports
 
   assert.deepEqual(
     people.map(({ status }) => status),
-    ["Enrolled", "Unknown", "No login", "No login"],
+    ["Enrolled", "No login", "No login"],
   );
 });

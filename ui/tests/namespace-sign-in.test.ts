@@ -187,9 +187,9 @@ tenantTest("a draft returns after a new login in an ancestor", {}, async (t) => 
 
 tenantTest("nothing is sent to a server that would ignore the namespace", { quick: true }, async (t) => {
   const failures: Record<string, (route: Route) => Promise<void>> = {
-    "does not support namespaces": (route) => route.fulfill({ headers: { "grpc-status": "12" } }),
-    "cannot be used: upgrading": (route) =>
-      route.fulfill({ headers: { "grpc-status": "9", "grpc-message": "upgrading" } }),
+    "cannot be checked": (route) => route.fulfill({ headers: { "grpc-status": "12" } }),
+    "cannot be used: rejected": (route) =>
+      route.fulfill({ headers: { "grpc-status": "9", "grpc-message": "rejected" } }),
     "A proxy removes": (route) =>
       route.continue({ headers: { ...route.request().headers(), "x-vault-namespace": "" } }),
   };

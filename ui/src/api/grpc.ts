@@ -9,7 +9,7 @@ import { backoffMilliseconds, sleep, visible } from "../lib/async";
 import { isWithin, NAMESPACE_HEADER, pageNamespace, ROOT } from "../lib/namespace";
 import { useStore } from "../lib/store";
 import { type ApiError, errorInfo, MAYBE_APPLIED, noteNamespaceFailure, toApiError } from "./errors";
-import { forgetNamespaceSupport, requireNamespaceSupport } from "./namespace-support";
+import { requireNamespaceSupport } from "./namespace-support";
 import { reportWarnings } from "./reports";
 import { homeNamespace, session, tokenRejected } from "./session";
 
@@ -26,7 +26,6 @@ export function inNamespace(namespace: string, signal?: AbortSignal): CallOption
 
 /** Handles a failed call or stream. `token` is set if it had the session's token. */
 function noteFailure(error: ApiError, token: string | undefined): void {
-  if (error.transient) forgetNamespaceSupport();
   if (token) noteNamespaceFailure(error);
 
   // Outside its own subtree, a valid token gets the same error.

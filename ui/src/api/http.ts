@@ -13,7 +13,7 @@ import {
   toApiError,
 } from "./errors";
 import { checkToken } from "./grpc";
-import { forgetNamespaceSupport, requireNamespaceSupport } from "./namespace-support";
+import { requireNamespaceSupport } from "./namespace-support";
 import { report, reportWarnings } from "./reports";
 import { session, tokenRejected } from "./session";
 
@@ -123,7 +123,6 @@ export async function send(method: Method, path: string, options: Options = {}):
     if (response?.ok || (response?.status === 404 && options.allowNotFound)) return response;
     const error = response ? await responseError(response, token) : networkError();
     if (error.kind === "unauthenticated") tokenRejected(token);
-    if (error.transient && !signal.aborted) forgetNamespaceSupport();
     noteNamespaceFailure(error);
 
     const applied = response?.headers.get("X-Tenure-Applied") ?? (response && response.status < 500 ? "no" : "maybe");

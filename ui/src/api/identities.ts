@@ -96,7 +96,7 @@ export class IdentityNames {
     });
   }
 
-  /** Loads all names with one request. Returns false if that is not allowed, or an older node lists only IDs. */
+  /** Loads all names with one request. Returns false if that is not allowed, or if a very large list has only IDs. */
   loadListed(): Promise<boolean> {
     return this.once("list by ID", async () => {
       if (!(await this.may("list", "id"))) return false;

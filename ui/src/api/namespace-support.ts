@@ -1,5 +1,5 @@
-// Checks that a request will run in the namespace that it names. Servers before 0.5.0 ignore the namespace of
-// a gRPC call, and a proxy can drop the header. Either would run the request in the root.
+// Checks that a request will run in the namespace that it names. Behind a proxy that drops the header, it would
+// run in the root.
 import { Code, ConnectError, createClient } from "@connectrpc/connect";
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
 import { NamespaceService } from "../gen/tenure/v1/namespace_pb";
@@ -19,7 +19,7 @@ const checks = new Map<string, Promise<void>>();
 function explain(cause: unknown): ApiError {
   const { code } = ConnectError.from(cause);
   if (code === Code.Unimplemented || code === Code.NotFound)
-    return new ApiError("invalid", "This server does not support namespaces, or a proxy blocks gRPC-Web.");
+    return new ApiError("invalid", "The namespace cannot be checked. A proxy may block gRPC-Web.");
 
   const error = toApiError(cause);
   return error.transient ? error : new ApiError("invalid", `The namespace cannot be used: ${error.message}`);
@@ -55,9 +55,4 @@ export async function requireNamespaceSupport(namespace: string): Promise<void> 
   result.catch(() => checks.delete(namespace));
 
   await result;
-}
-
-/** Call this after an outage. A page cannot see its connections, and another server may now have the address. */
-export function forgetNamespaceSupport(): void {
-  checks.clear();
 }

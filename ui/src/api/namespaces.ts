@@ -26,8 +26,6 @@ export async function namespaceStatus(namespace: string, token: string): Promise
 
     if (error.reason === "NAMESPACE_CLOSING") return "deleting";
     if (error.kind === "denied" || error.kind === "unauthenticated") return "inaccessible";
-    // An earlier release lacks the call.
-    if (namespace === ROOT && !error.transient) return "open";
     throw error;
   }
 }

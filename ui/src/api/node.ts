@@ -1,6 +1,5 @@
 // The seal status of the node that serves the page.
 import { Store } from "../lib/store";
-import { forgetNamespaceSupport } from "./namespace-support";
 
 const TIMEOUT_MILLISECONDS = 10_000;
 
@@ -45,7 +44,6 @@ export async function refreshNode(): Promise<void> {
     .then(parse)
     .catch(() => undefined);
   if (seal && request !== latestRequest && node.value.seal) return;
-  if (!seal || seal.sealed || seal.tenure_version !== node.value.seal?.tenure_version) forgetNamespaceSupport();
 
   const next = { seal: seal ?? node.value.seal, unreachable: !seal };
   if (JSON.stringify(next) !== JSON.stringify(node.value)) node.set(next);

@@ -4,8 +4,8 @@ import { tabStorage } from "./storage";
 const STORAGE_KEY = "tenure.oidc";
 
 export interface PendingLogin {
-  /** The mount's namespace. Absent if an earlier release started the login. */
-  namespace?: string;
+  /** The mount's namespace. */
+  namespace: string;
   mount: string;
   nonce: string;
   state: string | null;

@@ -154,9 +154,7 @@ function RunningCluster() {
               ))}
               <Charts state={state} />
               {status.data !== null && <Members state={state} />}
-              {status.data && (
-                <LastStateCheck check={status.data.lastStateCheck} clusterVersion={seal.ha?.clusterVersion} />
-              )}
+              {status.data && <LastStateCheck check={status.data.lastStateCheck} />}
               <SealAndVersion seal={seal} state={state} />
               {status.data === null && active.data === null ? (
                 <p class="muted">

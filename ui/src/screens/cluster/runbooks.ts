@@ -171,6 +171,11 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "operations/regions.md#what-is-lost",
     "Check the replica's link to the voters, its disk and its clock.",
   ),
+  cluster_version_too_low: runbook(
+    "The cluster version is too low for this node",
+    "operations/upgrades.md#if-you-start-090-too-early",
+    "Raise the cluster version on the active node. Until then, this node serves no requests.",
+  ),
   expiration_held: runbook(
     "Expiration is held after a restore or a recovery",
     "operations/backup-and-restore.md#restore-a-snapshot",

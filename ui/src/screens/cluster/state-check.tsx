@@ -5,8 +5,6 @@ import { Card } from "../../components/page";
 import { Facts, Time } from "../../components/values";
 import type { CheckedMember, StateCheck } from "../../gen/tenure/v1/cluster_pb";
 
-const REQUIRED_CLUSTER_VERSION = 9;
-
 const VERDICTS = new Map<string, [label: string, tone: Tone, meaning: string]>([
   ["passed", ["Passed", "success", "Every member had the same state."]],
   ["incomplete", ["Incomplete", "warning", "Not every member reported a result."]],
@@ -57,16 +55,11 @@ function CheckFacts({ check }: { check: StateCheck }) {
   );
 }
 
-export function LastStateCheck({ check, clusterVersion }: { check?: StateCheck; clusterVersion?: number }) {
+export function LastStateCheck({ check }: { check?: StateCheck }) {
   return (
     <Card title="Last state check" flush>
       {check ? (
         <CheckFacts check={check} />
-      ) : clusterVersion && clusterVersion < REQUIRED_CLUSTER_VERSION ? (
-        <p class="card-body muted">
-          State checks require cluster version {REQUIRED_CLUSTER_VERSION}, and this cluster is at version{" "}
-          {clusterVersion}. Upgrade every node, then raise the cluster version.
-        </p>
       ) : (
         <p class="card-body muted">
           No state check has finished yet. To start one, run <code>tenure operator raft verify</code>.

@@ -28,13 +28,12 @@ export interface Login {
   mount_type: string;
 }
 
-/** An older server omits the last three fields. */
 export interface Entity {
   name: string;
   aliases?: Login[] | null;
   disabled?: boolean;
   merged_entity_ids?: string[] | null;
-  mfa_method_ids?: string[];
+  mfa_method_ids: string[];
 }
 
 /** The part of the cluster's identities that one enforcement depends on. */
@@ -83,7 +82,6 @@ export function coversMount(
 const userKey = (login: Login): string => `${login.mount_accessor} ${login.name.toLowerCase()}`;
 
 function statusOf(entity: Entity, methods: string[], logins: Login[], hasUser: boolean): Status {
-  if (!entity.mfa_method_ids) return "Unknown";
   if (entity.mfa_method_ids.some((id) => methods.includes(id))) return "Enrolled";
   if (entity.disabled) return "Disabled";
   if (logins.length === 0) return "No login";

@@ -184,8 +184,6 @@ export class LoadedDirectory implements Directory {
 
     this.hasAllEntities = listed !== undefined && unread === 0;
     if (unread > 0) this.reportUnread("entity", plural(unread, "entity", "entities"));
-    if ([...this.entities.values()].some((entity) => !entity.mfa_method_ids))
-      this.gaps.push("The node is too old to report enrollments.");
   }
 
   /** Returns the policies of the token's entity and groups. A lookup omits those that only restrict the token. */
@@ -233,8 +231,7 @@ export class LoadedDirectory implements Directory {
     const missing = this.enforcement.identity_entity_ids.filter((id) => !this.entities.has(id) && !merged.has(id));
     if (missing.length === 0) return;
 
-    if (this.hasAllEntities && entities.every((entity) => entity.merged_entity_ids !== undefined))
-      this.unmatched.push(...missing);
+    if (this.hasAllEntities) this.unmatched.push(...missing);
     else
       this.gaps.push(
         `These targets may have been merged into other entities, which are then covered: ${abbreviate(missing)}.`,

@@ -4,7 +4,6 @@ import { ApiError, orElse, toApiError } from "../../api/errors";
 import { client, inNamespace } from "../../api/grpc";
 import { read } from "../../api/http";
 import { type Mount, type MountTable, sortedMounts } from "../../api/mounts";
-import { omitsDescendants } from "../../api/namespaces";
 import { PolicyService } from "../../gen/tenure/v1/policy_pb";
 import { SecretsService } from "../../gen/tenure/v1/secrets_pb";
 import { pages } from "../../lib/progressive";
@@ -86,10 +85,6 @@ async function* countLeases(options: CallOptions): AsyncGenerator<Batch> {
   for await (const page of pages(({ pageToken }) => leases.countLeases({ pageToken }, options))) {
     yield Number(page.count);
     if (page.ownLeasesOnly) throw new ApiError("denied", "Only your own leases were counted.");
-
-    // An earlier release reports that only in a warning.
-    const warning = page.warnings.find((each) => !omitsDescendants([each]));
-    if (warning) throw new ApiError("invalid", warning);
   }
 }
 

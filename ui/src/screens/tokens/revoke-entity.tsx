@@ -113,12 +113,6 @@ function RelatedEntities({ response, isPreview }: { response: RevokeEntityRespon
           ),
       )}
       <Namesakes namesakes={response.namesakes} />
-      {response.earlierEntitiesComplete === undefined && (
-        <Notice tone="warning">
-          This node is too old to find earlier entities. If a login was moved here from another entity, that one keeps
-          its tokens.
-        </Notice>
-      )}
     </>
   );
 }
