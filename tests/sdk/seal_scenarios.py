@@ -31,8 +31,6 @@ def seal_methods(s: Scenario) -> None:
     s.put("a")
     s.driver.call("connect", addresses=addresses, token=s.new_token(), timeout=TIMEOUT_S)
     expect(s.get(), "a")
-    # While it connects, a client may call GetSealStatus to identify an older agent.
-    probes = second.count("SealService")
 
     expect(s.driver.call("seal_status"), {"initialized": False, "sealed": True})
     keys = s.driver.call("init", shares=3, threshold=2)
@@ -52,7 +50,7 @@ def seal_methods(s: Scenario) -> None:
 
     s.driver.call("connect", addresses=addresses, token=keys["root_token"], timeout=SHORT_TIMEOUT_S)
     s.driver.error("seal")
-    expect(second.count("SealService"), probes)
+    expect(second.count("SealService"), 0)
 
 
 def first_node_is_down(s: Scenario) -> None:

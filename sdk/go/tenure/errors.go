@@ -27,7 +27,7 @@ var (
 	ErrLeaseLost        = errors.New("tenure: the lease is lost")
 	ErrClosed           = errors.New("tenure: the client, session, handle or watch is closed")
 
-	ErrNamespaceUnsupported = errors.New("tenure: the server did not confirm that it supports namespaces")
+	ErrNamespaceUnsupported = errors.New("tenure: the server did not confirm that it receives the namespace")
 )
 
 // Error is a failed call. Get it with [errors.As]. It never contains a secret.

@@ -7,10 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -21,7 +18,7 @@ const supportCheck = "NamespaceService/CheckNamespaceSupport"
 
 var (
 	confirmShop = script{&tenurev1.CheckNamespaceSupportResponse{NamespacePath: "shop/"}}
-	oldServer   = script{unknownMethod}
+	dropHeader  = script{&tenurev1.CheckNamespaceSupportResponse{}}
 )
 
 func namespacesOf(calls []received) (namespaces [][]string) {
@@ -69,13 +66,13 @@ func TestTheEnvironmentSelectsTheNamespace(t *testing.T) {
 	expect(t, newClient(t, deadAddress, FromEnv(), WithNamespace("a")).Namespace(), "a/")
 }
 
-func TestNothingIsSentWithoutNamespaceSupport(t *testing.T) {
+func TestNothingIsSentAfterAFailedCheck(t *testing.T) {
 	for _, response := range []script{
-		oldServer,
+		dropHeader,
+		{unknownMethod},
 		{failure(codes.NotFound, "NO_NAMESPACE", "no")},
-		{failure(codes.FailedPrecondition, "CLUSTER_VERSION_TOO_LOW", "no")},
+		{failure(codes.FailedPrecondition, "REJECTED", "no")},
 		{invalidToken},
-		{&tenurev1.CheckNamespaceSupportResponse{}},
 		{&tenurev1.CheckNamespaceSupportResponse{NamespacePath: "other/"}},
 	} {
 		f := newFake(t).on(supportCheck, response)
@@ -98,9 +95,9 @@ func TestNothingIsSentWithoutNamespaceSupport(t *testing.T) {
 }
 
 func TestEachAddressIsCheckedOnceAndWithoutAToken(t *testing.T) {
-	old := newFake(t).on(supportCheck, oldServer)
+	proxied := newFake(t).on(supportCheck, dropHeader)
 	f := newFake(t).on(supportCheck, script{lost}, confirmShop).on("KvService/GetSecret", secretVersion(1))
-	client := newClient(t, old.address+","+f.address, WithNamespace("shop"), WithToken("token"))
+	client := newClient(t, proxied.address+","+f.address, WithNamespace("shop"), WithToken("token"))
 
 	must(client.KV("").Get(ctx, "a"))
 	must(client.KV("").Get(metadata.AppendToOutgoingContext(ctx, namespaceKey, "other"), "a"))
@@ -108,25 +105,28 @@ func TestEachAddressIsCheckedOnceAndWithoutAToken(t *testing.T) {
 
 	expect(t, tokensOf(f.received(supportCheck)), []string{"", ""})
 	expect(t, namespacesOf(f.received("KvService/GetSecret")), "[[shop/] [shop/] []]")
-	expect(t, len(old.received("KvService/GetSecret")), 0)
+	expect(t, len(proxied.received("KvService/GetSecret")), 0)
 }
 
-func TestANewSocketIsCheckedAgain(t *testing.T) {
-	f := newFake(t, grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: 200 * time.Millisecond}))
-	f.on(supportCheck, confirmShop).on("KvService/GetSecret", secretVersion(1))
+func TestACheckOutlastsItsConnection(t *testing.T) {
+	f := newFake(t).on(supportCheck, confirmShop).on("SecretsService/Write", script{&tenurev1.WriteResponse{}})
+	client := newClient(t, f.address, WithNamespace("shop"))
+
+	must(client.Write(ctx, "kv/a", nil))
+	client.transport.reconnect()
+	must(client.Write(ctx, "kv/a", nil))
+
+	expect(t, len(f.received(supportCheck)), 1)
+}
+
+func TestACheckDoesNotCoverAnotherNamespace(t *testing.T) {
+	f := newFake(t).on(supportCheck, confirmShop).on("KvService/GetSecret", secretVersion(1))
 	client := newClient(t, f.address, WithNamespace("shop"))
 	must(client.KV("").Get(ctx, "a"))
 
-	f.on(supportCheck, oldServer)
-	conn := client.transport.nodes[0].conns[0]
-	eventually(t, "the socket is closed", func() bool { return conn.GetState() != connectivity.Ready || !conn.gate.isOpen() })
+	expectError(t, errorOf(must(client.WithNamespace("bank")).KV("").Get(ctx, "a")), ErrNamespaceUnsupported)
 
-	// This call has already passed the check when the socket is replaced.
-	_, err := tenurev1.NewKvServiceClient(conn).GetSecret(withNamespaceKey(ctx, "shop/"), &tenurev1.GetSecretRequest{})
-	expect(t, status.Code(err), codes.Unavailable)
-
-	expectError(t, errorOf(client.KV("").Get(ctx, "a")), ErrNamespaceUnsupported)
-	expect(t, len(f.received("KvService/GetSecret")), 1)
+	expect(t, namespacesOf(f.received("KvService/GetSecret")), "[[shop/]]")
 }
 
 func TestCallsOnTheNodeIgnoreTheNamespace(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/types/known/emptypb"
 )
 
 const (
@@ -40,6 +41,7 @@ type node struct {
 	lacksHTTP2 atomic.Bool
 	// responsive is set if the node has responded to a health check since its last failure.
 	responsive atomic.Bool
+	confirmed  namespaceSet
 
 	mu     sync.Mutex
 	conns  []*connection
@@ -49,7 +51,6 @@ type node struct {
 // connection is a gRPC channel, which replaces its socket after a failure.
 type connection struct {
 	*grpc.ClientConn
-	gate    *namespaceGate
 	calls   *openCalls
 	created time.Time
 	// isForStreams is set if the connection carries only streams. A peer limits the concurrent calls on
@@ -108,13 +109,9 @@ func (n *node) newConnection(isForStreams bool) (*connection, *Error) {
 	if n.usesTLS {
 		security = grpc.WithTransportCredentials(handshaker{credentials.NewTLS(nil), n})
 	}
-	gate, calls := &namespaceGate{}, &openCalls{}
+	calls := &openCalls{}
 	conn, err := grpc.Dial("passthrough:///"+n.hostPort, security,
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			gate.dials.Add(1)
-			return n.dial(ctx)
-		}),
-		grpc.WithPerRPCCredentials(gate),
+		grpc.WithContextDialer(n.dial),
 		grpc.WithStreamInterceptor(calls.trackStream),
 		grpc.WithUserAgent("tenure-go"),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)),
@@ -129,11 +126,11 @@ func (n *node) newConnection(isForStreams bool) (*connection, *Error) {
 	if err != nil {
 		return nil, n.convert(err, false)
 	}
-	return &connection{conn, gate, calls, time.Now(), isForStreams}, nil
+	return &connection{conn, calls, time.Now(), isForStreams}, nil
 }
 
 // dial ignores proxy variables, as the other SDKs do.
-func (n *node) dial(ctx context.Context) (net.Conn, error) {
+func (n *node) dial(ctx context.Context, _ string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", n.hostPort)
 	if err != nil {
 		n.untrusted.Store(nil)
@@ -175,7 +172,7 @@ func (n *node) detachIfCurrent(conn *connection) bool {
 func (n *node) probe(ctx context.Context, conn *connection) *Error {
 	// An agent responds to such a check itself, so that its cache is usable while the cluster is down.
 	ctx = metadata.AppendToOutgoingContext(ctx, "x-tenure-probe", "true")
-	err := n.convert(n.checkHealth(ctx, conn), false)
+	err := n.convert(conn.Invoke(ctx, "/grpc.health.v1.Health/Check", &emptypb.Empty{}, &emptypb.Empty{}), false)
 	if err != nil && err.suggestsHTTP1 {
 		err.requireHTTP2()
 		return err
@@ -197,12 +194,7 @@ func (n *node) probeUnlessResponsive(ctx context.Context, conn *connection) *Err
 	if n.responsive.Load() {
 		return nil
 	}
-
-	// An error with a reason is from Tenure, such as an older agent that may have the response cached.
-	if err := n.probe(ctx, conn); err != nil && err.Reason == "" {
-		return err
-	}
-	return nil
+	return n.probe(ctx, conn)
 }
 
 // convert converts an error of grpc-go. sent specifies whether a request reached a connection.

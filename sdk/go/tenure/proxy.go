@@ -1,6 +1,6 @@
 package tenure
 
-// Recognizes the failures of a proxy. Every release of the server and the agent gives its errors a
+// Recognizes the failures of a proxy. The server and the agent give their errors a
 // reason, so a status without one is never Tenure's decision. grpc-go describes such failures only
 // in text, whose wording depends on its version.
 

@@ -112,10 +112,7 @@ func TestProxyFailureLeavesTheOutcomeUnknown(t *testing.T) {
 					return
 				}
 
-				// A slow health check is followed by the probe for an older agent.
-				if strings.HasSuffix(r.URL.Path, "/LoginAppRole") {
-					logins.Add(1)
-				}
+				logins.Add(1)
 				fail(w, r)
 			}, "h2")
 

@@ -168,7 +168,6 @@ type Member struct {
 	// The state that the node reported. Absent if it did not respond.
 	State *MemberState `protobuf:"bytes,8,opt,name=state,proto3" json:"state,omitempty"`
 	// Whether the node responds, is unsealed, is not suspect, does not lag, and has no stalled disk.
-	// Absent if the responding node runs release 0.4.0 or earlier.
 	Healthy *bool `protobuf:"varint,9,opt,name=healthy,proto3,oneof" json:"healthy,omitempty"`
 }
 
@@ -453,10 +452,9 @@ type GetClusterStatusResponse struct {
 	// True if no quorum confirmed this response. The response, and the authorization of the caller's
 	// token, are then based on the node's last known state.
 	WithoutQuorum bool `protobuf:"varint,8,opt,name=without_quorum,json=withoutQuorum,proto3" json:"without_quorum,omitempty"`
-	// The cluster version. 0: the responding node runs a release without cluster versions.
+	// The cluster version.
 	ClusterVersion uint32 `protobuf:"varint,9,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
-	// How many healthy voters can fail before the others are fewer than a quorum. Absent if the
-	// responding node runs release 0.4.0 or earlier.
+	// How many healthy voters can fail before the others are fewer than a quorum.
 	FailureTolerance *uint32 `protobuf:"varint,10,opt,name=failure_tolerance,json=failureTolerance,proto3,oneof" json:"failure_tolerance,omitempty"`
 	// The last finished state check, if there was one.
 	LastStateCheck *StateCheck `protobuf:"bytes,11,opt,name=last_state_check,json=lastStateCheck,proto3" json:"last_state_check,omitempty"`
@@ -693,8 +691,7 @@ type JoinRequest struct {
 	// The API URL of a member, as an alternative to `peer_addresses`. The member is asked for the
 	// leader's peer address. If that fails, the port after the API port is tried.
 	LeaderApiAddress string `protobuf:"bytes,3,opt,name=leader_api_address,json=leaderApiAddress,proto3" json:"leader_api_address,omitempty"`
-	// Join as a non-voter, which requires cluster version 6. A node whose configuration sets
-	// `retry_join_as_non_voter` always does.
+	// Join as a non-voter. A node whose configuration sets `retry_join_as_non_voter` always does.
 	NonVoter bool `protobuf:"varint,4,opt,name=non_voter,json=nonVoter,proto3" json:"non_voter,omitempty"`
 }
 
@@ -1400,7 +1397,7 @@ type FenceStatus struct {
 	// Whether the fence of the last or the requested recovery is confirmed, every other one is
 	// confirmed or dismissed, and no other survivor responds.
 	Confirmed bool `protobuf:"varint,1,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
-	// The recoveries at cluster version 7 or later, oldest first.
+	// The recoveries, oldest first. Those made below cluster version 7 were not recorded.
 	Recoveries []*Recovery `protobuf:"bytes,2,rep,name=recoveries,proto3" json:"recoveries,omitempty"`
 	// The nodes of separately recovered clusters that have responded in the last few seconds.
 	OtherSurvivors []*OtherSurvivor `protobuf:"bytes,3,rep,name=other_survivors,json=otherSurvivors,proto3" json:"other_survivors,omitempty"`

@@ -39,21 +39,20 @@ type ClusterServiceClient interface {
 	// quorum. Requires `update` and `sudo` on `sys/storage/raft/promote`.
 	PromotePeer(ctx context.Context, in *PromotePeerRequest, opts ...grpc.CallOption) (*PromotePeerResponse, error)
 	// Makes a voter a non-voter. Succeeds without a change if it is one. Fails with
-	// FAILED_PRECONDITION if it is the leader, if the remaining voters would have no quorum, or below
-	// cluster version 6. Requires `update` and `sudo` on `sys/storage/raft/demote`.
+	// FAILED_PRECONDITION if it is the leader, or if the remaining voters would have no quorum.
+	// Requires `update` and `sudo` on `sys/storage/raft/demote`.
 	DemotePeer(ctx context.Context, in *DemotePeerRequest, opts ...grpc.CallOption) (*DemotePeerResponse, error)
 	// Permanently stops the members that `tenure operator raft recover` removed from this cluster.
 	// Returns once the request is stored. Each member stops when it is next unsealed and reachable;
-	// GetFence reports the progress. Fails with FAILED_PRECONDITION unless the cluster was recovered
-	// at cluster version 7 or later. Requires `update` and `sudo` on `sys/storage/raft/fence`.
+	// GetFence reports the progress. Fails with FAILED_PRECONDITION unless the cluster has a
+	// recorded recovery. Requires `update` and `sudo` on `sys/storage/raft/fence`.
 	Fence(ctx context.Context, in *FenceRequest, opts ...grpc.CallOption) (*FenceResponse, error)
 	// Returns this cluster's recoveries, and whether their old members are fenced. Requires `read`
 	// and `sudo` on `sys/storage/raft/fence`.
 	GetFence(ctx context.Context, in *GetFenceRequest, opts ...grpc.CallOption) (*GetFenceResponse, error)
 	// Starts a state check, in which every member hashes its state at one log index, or joins the one
-	// that is running. Returns at once; GetStateCheck reports the progress. Fails with
-	// FAILED_PRECONDITION below cluster version 9. Requires `update` and `sudo` on
-	// `sys/storage/raft/verify`.
+	// that is running. Returns at once; GetStateCheck reports the progress. Requires `update` and
+	// `sudo` on `sys/storage/raft/verify`.
 	StartStateCheck(ctx context.Context, in *StartStateCheckRequest, opts ...grpc.CallOption) (*StartStateCheckResponse, error)
 	// Returns the running state check and the last finished one. Requires `read` and `sudo` on
 	// `sys/storage/raft/verify`.
@@ -249,21 +248,20 @@ type ClusterServiceServer interface {
 	// quorum. Requires `update` and `sudo` on `sys/storage/raft/promote`.
 	PromotePeer(context.Context, *PromotePeerRequest) (*PromotePeerResponse, error)
 	// Makes a voter a non-voter. Succeeds without a change if it is one. Fails with
-	// FAILED_PRECONDITION if it is the leader, if the remaining voters would have no quorum, or below
-	// cluster version 6. Requires `update` and `sudo` on `sys/storage/raft/demote`.
+	// FAILED_PRECONDITION if it is the leader, or if the remaining voters would have no quorum.
+	// Requires `update` and `sudo` on `sys/storage/raft/demote`.
 	DemotePeer(context.Context, *DemotePeerRequest) (*DemotePeerResponse, error)
 	// Permanently stops the members that `tenure operator raft recover` removed from this cluster.
 	// Returns once the request is stored. Each member stops when it is next unsealed and reachable;
-	// GetFence reports the progress. Fails with FAILED_PRECONDITION unless the cluster was recovered
-	// at cluster version 7 or later. Requires `update` and `sudo` on `sys/storage/raft/fence`.
+	// GetFence reports the progress. Fails with FAILED_PRECONDITION unless the cluster has a
+	// recorded recovery. Requires `update` and `sudo` on `sys/storage/raft/fence`.
 	Fence(context.Context, *FenceRequest) (*FenceResponse, error)
 	// Returns this cluster's recoveries, and whether their old members are fenced. Requires `read`
 	// and `sudo` on `sys/storage/raft/fence`.
 	GetFence(context.Context, *GetFenceRequest) (*GetFenceResponse, error)
 	// Starts a state check, in which every member hashes its state at one log index, or joins the one
-	// that is running. Returns at once; GetStateCheck reports the progress. Fails with
-	// FAILED_PRECONDITION below cluster version 9. Requires `update` and `sudo` on
-	// `sys/storage/raft/verify`.
+	// that is running. Returns at once; GetStateCheck reports the progress. Requires `update` and
+	// `sudo` on `sys/storage/raft/verify`.
 	StartStateCheck(context.Context, *StartStateCheckRequest) (*StartStateCheckResponse, error)
 	// Returns the running state check and the last finished one. Requires `read` and `sudo` on
 	// `sys/storage/raft/verify`.

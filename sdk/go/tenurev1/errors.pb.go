@@ -64,7 +64,7 @@ const (
 	ErrorReason_ERROR_REASON_NOT_FOUND ErrorReason = 14
 	// NOT_FOUND. The HTTP path is unknown.
 	ErrorReason_ERROR_REASON_NO_ROUTE ErrorReason = 15
-	// NOT_FOUND. The request names a namespace, but reached a server or agent of version 0.5.0.
+	// NOT_FOUND. Not returned: an unknown namespace fails with PERMISSION_DENIED.
 	ErrorReason_ERROR_REASON_NO_NAMESPACE ErrorReason = 16
 	// ABORTED. A namespace in the request's path was created or deleted during the request. Nothing
 	// was applied. Retry.

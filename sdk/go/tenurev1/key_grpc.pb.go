@@ -83,8 +83,8 @@ type KeyServiceClient interface {
 	GetRecoveryUnseal(ctx context.Context, in *GetRecoveryUnsealRequest, opts ...grpc.CallOption) (*GetRecoveryUnsealResponse, error)
 	// Starts enabling recovery unseal. Once it is enabled, a quorum of recovery key holders can
 	// decrypt the cluster's disks and snapshots without the seal provider. Fails with
-	// FAILED_PRECONDITION if an attempt is in progress, the cluster does not use auto-unseal, or the
-	// cluster version is too low. Requires `update` and `sudo` on `sys/recovery-unseal/attempt`.
+	// FAILED_PRECONDITION if an attempt is in progress or the cluster does not use auto-unseal.
+	// Requires `update` and `sudo` on `sys/recovery-unseal/attempt`.
 	StartRecoveryUnsealSetup(ctx context.Context, in *StartRecoveryUnsealSetupRequest, opts ...grpc.CallOption) (*StartRecoveryUnsealSetupResponse, error)
 	// Submits one recovery share. Reaching the threshold enables recovery unseal. Fails with
 	// INVALID_ARGUMENT in the same cases as UpdateRekey. Requires `update` and `sudo` on
@@ -376,8 +376,8 @@ type KeyServiceServer interface {
 	GetRecoveryUnseal(context.Context, *GetRecoveryUnsealRequest) (*GetRecoveryUnsealResponse, error)
 	// Starts enabling recovery unseal. Once it is enabled, a quorum of recovery key holders can
 	// decrypt the cluster's disks and snapshots without the seal provider. Fails with
-	// FAILED_PRECONDITION if an attempt is in progress, the cluster does not use auto-unseal, or the
-	// cluster version is too low. Requires `update` and `sudo` on `sys/recovery-unseal/attempt`.
+	// FAILED_PRECONDITION if an attempt is in progress or the cluster does not use auto-unseal.
+	// Requires `update` and `sudo` on `sys/recovery-unseal/attempt`.
 	StartRecoveryUnsealSetup(context.Context, *StartRecoveryUnsealSetupRequest) (*StartRecoveryUnsealSetupResponse, error)
 	// Submits one recovery share. Reaching the threshold enables recovery unseal. Fails with
 	// INVALID_ARGUMENT in the same cases as UpdateRekey. Requires `update` and `sudo` on

@@ -55,10 +55,10 @@ type KvServiceClient interface {
 	//
 	// Fails with OUT_OF_RANGE and reason COMPACTED if changes since `start_revision` are no longer
 	// available; watch again without it. Fails with INVALID_ARGUMENT and reason NOT_WATCHABLE for
-	// other engines, and FAILED_PRECONDITION if the cluster version is too low. Closes with
-	// UNAUTHENTICATED or PERMISSION_DENIED when the token or its permission is lost, NOT_FOUND when the
-	// mount is removed or moved, and UNAVAILABLE if the node stops, is sealed, loses contact with the
-	// cluster or cannot audit a value. RESOURCE_EXHAUSTED is as for LeaseService.KeepAlive.
+	// other engines. Closes with UNAUTHENTICATED or PERMISSION_DENIED when the token or its permission
+	// is lost, NOT_FOUND when the mount is removed or moved, and UNAVAILABLE if the node stops, is
+	// sealed, loses contact with the cluster or cannot audit a value. RESOURCE_EXHAUSTED is as for
+	// LeaseService.KeepAlive.
 	//
 	// Requires `read` on `<mount>/data/<path>`, or with `prefix`, `list` on `<mount>/metadata/<path>`.
 	// A prefix reports only the secrets that the caller may read, in directories that it may list. For
@@ -221,10 +221,10 @@ type KvServiceServer interface {
 	//
 	// Fails with OUT_OF_RANGE and reason COMPACTED if changes since `start_revision` are no longer
 	// available; watch again without it. Fails with INVALID_ARGUMENT and reason NOT_WATCHABLE for
-	// other engines, and FAILED_PRECONDITION if the cluster version is too low. Closes with
-	// UNAUTHENTICATED or PERMISSION_DENIED when the token or its permission is lost, NOT_FOUND when the
-	// mount is removed or moved, and UNAVAILABLE if the node stops, is sealed, loses contact with the
-	// cluster or cannot audit a value. RESOURCE_EXHAUSTED is as for LeaseService.KeepAlive.
+	// other engines. Closes with UNAUTHENTICATED or PERMISSION_DENIED when the token or its permission
+	// is lost, NOT_FOUND when the mount is removed or moved, and UNAVAILABLE if the node stops, is
+	// sealed, loses contact with the cluster or cannot audit a value. RESOURCE_EXHAUSTED is as for
+	// LeaseService.KeepAlive.
 	//
 	// Requires `read` on `<mount>/data/<path>`, or with `prefix`, `list` on `<mount>/metadata/<path>`.
 	// A prefix reports only the secrets that the caller may read, in directories that it may list. For

@@ -18,8 +18,8 @@ const _ = grpc.SupportPackageIsVersion7
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type NamespaceServiceClient interface {
 	// Creates a namespace, or replaces its metadata. Fails with ALREADY_EXISTS if a mount's path starts
-	// with the name. A cluster can have 4,096 namespaces, in eight levels. Requires cluster version 8,
-	// and `update` on `sys/namespaces/<name>`.
+	// with the name. A cluster can have 4,096 namespaces, in eight levels. Requires `update` on
+	// `sys/namespaces/<name>`.
 	WriteNamespace(ctx context.Context, in *WriteNamespaceRequest, opts ...grpc.CallOption) (*WriteNamespaceResponse, error)
 	// Changes entries of a namespace's metadata. Fails with NOT_FOUND if the namespace does not exist.
 	// Requires `patch` on `sys/namespaces/<name>`.
@@ -38,10 +38,10 @@ type NamespaceServiceClient interface {
 	// FAILED_PRECONDITION if it has children, and succeeds if it does not exist. Requires `delete` on
 	// `sys/namespaces/<name>`.
 	DeleteNamespace(ctx context.Context, in *DeleteNamespaceRequest, opts ...grpc.CallOption) (*DeleteNamespaceResponse, error)
-	// Checks that every node of the cluster honours `x-vault-namespace`. Servers before 0.5.0 ignore it,
-	// so a client makes this call, with that metadata, before it sends others. Fails with
-	// FAILED_PRECONDITION below cluster version 8. Needs no token, is not audited, and does not reveal
-	// whether the namespace exists.
+	// Checks that `x-vault-namespace` reaches the server. Behind a proxy that drops it, calls would act
+	// in the root namespace, so a client makes this call, with that metadata, once for each address
+	// before it sends others. Needs no token, is not audited, and does not reveal whether the
+	// namespace exists.
 	CheckNamespaceSupport(ctx context.Context, in *CheckNamespaceSupportRequest, opts ...grpc.CallOption) (*CheckNamespaceSupportResponse, error)
 }
 
@@ -121,8 +121,8 @@ func (c *namespaceServiceClient) CheckNamespaceSupport(ctx context.Context, in *
 // for forward compatibility
 type NamespaceServiceServer interface {
 	// Creates a namespace, or replaces its metadata. Fails with ALREADY_EXISTS if a mount's path starts
-	// with the name. A cluster can have 4,096 namespaces, in eight levels. Requires cluster version 8,
-	// and `update` on `sys/namespaces/<name>`.
+	// with the name. A cluster can have 4,096 namespaces, in eight levels. Requires `update` on
+	// `sys/namespaces/<name>`.
 	WriteNamespace(context.Context, *WriteNamespaceRequest) (*WriteNamespaceResponse, error)
 	// Changes entries of a namespace's metadata. Fails with NOT_FOUND if the namespace does not exist.
 	// Requires `patch` on `sys/namespaces/<name>`.
@@ -141,10 +141,10 @@ type NamespaceServiceServer interface {
 	// FAILED_PRECONDITION if it has children, and succeeds if it does not exist. Requires `delete` on
 	// `sys/namespaces/<name>`.
 	DeleteNamespace(context.Context, *DeleteNamespaceRequest) (*DeleteNamespaceResponse, error)
-	// Checks that every node of the cluster honours `x-vault-namespace`. Servers before 0.5.0 ignore it,
-	// so a client makes this call, with that metadata, before it sends others. Fails with
-	// FAILED_PRECONDITION below cluster version 8. Needs no token, is not audited, and does not reveal
-	// whether the namespace exists.
+	// Checks that `x-vault-namespace` reaches the server. Behind a proxy that drops it, calls would act
+	// in the root namespace, so a client makes this call, with that metadata, once for each address
+	// before it sends others. Needs no token, is not audited, and does not reveal whether the
+	// namespace exists.
 	CheckNamespaceSupport(context.Context, *CheckNamespaceSupportRequest) (*CheckNamespaceSupportResponse, error)
 	mustEmbedUnimplementedNamespaceServiceServer()
 }

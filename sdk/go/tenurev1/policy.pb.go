@@ -54,8 +54,7 @@ type WritePolicyRequest struct {
 
 	// Name of the policy.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The policy in HCL or JSON, optionally base64-encoded. At most 1 MiB, or 256 KiB with the
-	// cluster version of 0.1.0.
+	// The policy in HCL or JSON, optionally base64-encoded. At most 1 MiB.
 	Policy string `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
 	// Lets an identity value with a slash fill a templated path. Otherwise such a rule grants nothing,
 	// and denies each path on which it would have restricted access.

@@ -54,7 +54,7 @@ type RateLimit struct {
 	// is blocked for the rest of the interval.
 	BlockInterval *durationpb.Duration `protobuf:"bytes,5,opt,name=block_interval,json=blockInterval,proto3" json:"block_interval,omitempty"`
 	// Whether a limit on a namespace also covers its descendants. Defaults to true only for the empty
-	// path. If absent, an update with the same path keeps the value. Requires cluster version 8.
+	// path. If absent, an update with the same path keeps the value.
 	Inheritable *bool `protobuf:"varint,6,opt,name=inheritable,proto3,oneof" json:"inheritable,omitempty"`
 }
 

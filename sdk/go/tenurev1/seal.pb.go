@@ -263,8 +263,7 @@ type HaStatus struct {
 	NoQuorum bool `protobuf:"varint,8,opt,name=no_quorum,json=noQuorum,proto3" json:"no_quorum,omitempty"`
 	// Whether this node has been permanently removed from the cluster.
 	Removed bool `protobuf:"varint,9,opt,name=removed,proto3" json:"removed,omitempty"`
-	// The cluster version that this node has applied. 0: it has no data yet, or runs a release without
-	// cluster versions.
+	// The cluster version that this node has applied. 0: it has no data yet.
 	ClusterVersion uint32 `protobuf:"varint,10,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
 	// The higher version that this node supports and that ClusterService.RaiseClusterVersion would
 	// enable. 0: no raise is pending.

@@ -2182,8 +2182,7 @@ type RevokeEntityResponse struct {
 	// The entities that have or had one of this entity's aliases, and are not revoked. `remaining`
 	// describes each of them.
 	RemainingEntityIds []string `protobuf:"bytes,10,rep,name=remaining_entity_ids,json=remainingEntityIds,proto3" json:"remaining_entity_ids,omitempty"`
-	// Whether all earlier entities are known. Moves before cluster version 8 were not recorded. Absent
-	// if the server's release does not record them at all.
+	// Whether all earlier entities are known. Moves before cluster version 8 were not recorded.
 	EarlierEntitiesComplete *bool `protobuf:"varint,11,opt,name=earlier_entities_complete,json=earlierEntitiesComplete,proto3,oneof" json:"earlier_entities_complete,omitempty"`
 	// The entities of descendant namespaces that share a name or an alias with this one. They are not
 	// revoked. Only the namespaces in which the caller may read or revoke entities are searched, and
@@ -2568,7 +2567,7 @@ type CountTokensResponse struct {
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Warnings for the caller, such as that descendant namespaces are omitted. Only the first page has them.
 	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// Whether `include_child_namespaces` was applied. Releases before 0.7.0 ignore it.
+	// Whether `include_child_namespaces` was applied.
 	IncludesChildNamespaces bool `protobuf:"varint,4,opt,name=includes_child_namespaces,json=includesChildNamespaces,proto3" json:"includes_child_namespaces,omitempty"`
 	// With `include_child_namespaces`, the paths of the descendants in which the caller may not make
 	// this call, without those that it cannot see. Only the first page has them.

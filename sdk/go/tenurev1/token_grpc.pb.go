@@ -66,8 +66,7 @@ type TokenServiceClient interface {
 	// Revokes an entity's service and batch tokens, and all their descendants, in one commit. Once the
 	// call returns, no node accepts any of them. Their leases are revoked in the background. Later
 	// logins are not affected. An earlier entity is revoked too if every alias that it had moved to
-	// this one. Fails with INVALID_ARGUMENT if no entity matches, and with
-	// FAILED_PRECONDITION below cluster version 7. Requires `update` and `sudo` on
+	// this one. Fails with INVALID_ARGUMENT if no entity matches. Requires `update` and `sudo` on
 	// `auth/token/revoke-entity`.
 	RevokeEntity(ctx context.Context, in *RevokeEntityRequest, opts ...grpc.CallOption) (*RevokeEntityResponse, error)
 	// Counts the valid service tokens by policies, entity and origin.
@@ -356,8 +355,7 @@ type TokenServiceServer interface {
 	// Revokes an entity's service and batch tokens, and all their descendants, in one commit. Once the
 	// call returns, no node accepts any of them. Their leases are revoked in the background. Later
 	// logins are not affected. An earlier entity is revoked too if every alias that it had moved to
-	// this one. Fails with INVALID_ARGUMENT if no entity matches, and with
-	// FAILED_PRECONDITION below cluster version 7. Requires `update` and `sudo` on
+	// this one. Fails with INVALID_ARGUMENT if no entity matches. Requires `update` and `sudo` on
 	// `auth/token/revoke-entity`.
 	RevokeEntity(context.Context, *RevokeEntityRequest) (*RevokeEntityResponse, error)
 	// Counts the valid service tokens by policies, entity and origin.
