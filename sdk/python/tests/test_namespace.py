@@ -16,15 +16,11 @@ import tenure.aio
 from tenure.v1 import namespace_pb2, seal_pb2, secrets_pb2
 
 CHECK = "CheckNamespaceSupport"
-CHECK_TTL = "tenure._transport._NAMESPACE_CHECK_TTL_S"
 SHOP: list[Step] = [namespace_pb2.CheckNamespaceSupportResponse(namespace_path="shop/")]
-OLD: list[Step] = [(StatusCode.UNIMPLEMENTED, "UNKNOWN_METHOD", "no")]
+DROPPED: list[Step] = [namespace_pb2.CheckNamespaceSupportResponse()]
 
 
 class SupportCheckTest(ScriptedTest):
-    def setUp(self) -> None:
-        self.enter(mock.patch(CHECK_TTL, TIMEOUT_S))
-
     def server(self, *checks: list[Step]) -> ScriptedServer:
         return ScriptedServer(
             self,
@@ -55,27 +51,29 @@ class SupportCheckTest(ScriptedTest):
             self.assertFalse(raised.exception.maybe_applied)
             self.assertEqual(server.requests[method], [])
 
-    def test_nothing_is_sent_to_an_old_cluster(self) -> None:
-        self.assert_nothing_is_sent(OLD)
+    def test_nothing_is_sent_if_the_check_is_rejected(self) -> None:
+        self.assert_nothing_is_sent([(StatusCode.UNIMPLEMENTED, "UNKNOWN_METHOD", "no")])
         self.assert_nothing_is_sent([(StatusCode.NOT_FOUND, "NO_NAMESPACE", "no")])
         self.assert_nothing_is_sent([(StatusCode.FAILED_PRECONDITION, "VERSION", "no")])
         self.assert_nothing_is_sent([INVALID])
 
     def test_nothing_is_sent_if_a_proxy_drops_the_namespace(self) -> None:
-        self.assert_nothing_is_sent([namespace_pb2.CheckNamespaceSupportResponse()])
+        self.assert_nothing_is_sent(DROPPED)
 
-    def test_each_address_is_checked_without_a_token(self) -> None:
-        old = self.server(OLD)
+    def test_each_address_is_checked_once_and_without_a_token(self) -> None:
+        proxied = self.server(DROPPED)
         server = self.server([LOST], SHOP)
-        client = self.shop(old, server).with_token("token")
+        client = self.shop(proxied, server).with_token("token")
 
         client.kv.get("a")
         client.kv.get("a")
+        client.write("kv/a")
+        next(client.kv.watch("a"))
         client.with_namespace("root").kv.get("a")
 
         self.assertEqual(server.tokens[CHECK], ["", ""])
         self.assertEqual(server.namespaces["GetSecret"], ["shop/", "shop/", ""])
-        self.assertEqual(old.requests["GetSecret"], [])
+        self.assertEqual(proxied.requests["GetSecret"], [])
 
     def test_a_failed_check_does_not_make_a_login_unsafe_to_send(self) -> None:
         server = self.server([LOST], SHOP)
@@ -84,40 +82,31 @@ class SupportCheckTest(ScriptedTest):
 
         self.assertEqual(server.namespaces["LoginUserpass"], ["shop/"])
 
-    def test_a_write_and_a_read_after_a_failure_are_checked_again(self) -> None:
-        client = self.shop(self.server(SHOP, OLD))
+    def test_a_failed_check_is_not_remembered(self) -> None:
+        client = self.shop(self.server(DROPPED, SHOP))
+
+        self.assertRaises(tenure.NamespaceUnsupportedError, client.kv.get, "a")
         client.kv.get("a")
 
-        self.assertRaises(tenure.NamespaceUnsupportedError, client.write, "kv/a")
-        self.assertRaises(tenure.NamespaceUnsupportedError, client.kv.get, "a")
-
-    def test_a_check_expires(self) -> None:
-        client = self.shop(self.server(SHOP, OLD))
-        with mock.patch(CHECK_TTL, 0):
-            client.kv.get("a")
-
-        self.assertRaises(tenure.NamespaceUnsupportedError, client.kv.get, "a")
-
-    def test_a_handle_outlasts_a_failed_check(self) -> None:
+    def test_a_check_does_not_cover_another_namespace(self) -> None:
         server = self.server(SHOP)
-        handle = self.shop(server).session(USER).track_secret("a")
+        client = self.shop(server)
+        client.kv.get("a")
 
-        server.scripts[CHECK] = [OLD]
-        eventually(lambda: isinstance(handle.last_error, tenure.NamespaceUnsupportedError))
-        self.assertEqual(handle.current().version, 1)
+        bank = client.with_namespace("bank")
+        self.assertRaises(tenure.NamespaceUnsupportedError, bank.kv.get, "a")
 
-        server.scripts.update(CheckNamespaceSupport=[SHOP], GetSecret=[[secret(2)]])
-        eventually(lambda: handle.current().version == 2)
+        self.assertEqual(server.namespaces["GetSecret"], ["shop/"])
 
     def test_calls_on_the_node_ignore_the_namespace(self) -> None:
-        server = self.server(OLD)
+        server = self.server(DROPPED)
 
         self.shop(server).call(seal_pb2.UnsealRequest(), seal_pb2.UnsealResponse)
 
         self.assertEqual(server.namespaces["Unseal"], [""])
 
     def test_a_write_is_retried_after_a_namespace_changed(self) -> None:
-        server = self.server(OLD)
+        server = self.server(DROPPED)
         server.scripts["Write"].insert(0, [(StatusCode.ABORTED, "NAMESPACE_CHANGED", "no")])
 
         self.client(server.address).write("shop/kv/a")

@@ -165,7 +165,7 @@ class CasMismatchError(FailedPreconditionError):
 
 
 class NamespaceUnsupportedError(FailedPreconditionError):
-    """No server confirmed that it supports namespaces, so the call was not sent."""
+    """No server confirmed that it receives the namespace, so the call was not sent."""
 
 
 class ResourceExhaustedError(TenureError):

@@ -62,8 +62,6 @@ class Connection:
         self.streams: WeakSet[Stream] = WeakSet()
         # Whether the last attempt of a unary call on this channel succeeded.
         self.is_responsive = False
-        # The monotonic time until which the last check for namespace support can be reused.
-        self.supports_namespaces_until = -math.inf
         # The monotonic time from which a timeout replaces the channel.
         self.replaceable_at = math.inf
 
@@ -96,6 +94,8 @@ class Node:
         self._server_name = server_name
         # Whether a health check has ever reached a server through this address.
         self.routes_probes = False
+        # The namespaces that have passed the check at this address.
+        self.confirmed_namespaces: set[str] = set()
         self.set_tls(tls() if uses_tls else None)
 
     def set_tls(self, tls: TlsContent | None) -> None:
@@ -115,9 +115,7 @@ class Node:
 
     def record_failure(self) -> None:
         """Makes the next attempt check the node first."""
-        connection = self.connections[Traffic.CALLS]
-        connection.is_responsive = False
-        connection.supports_namespaces_until = -math.inf
+        self.connections[Traffic.CALLS].is_responsive = False
 
 
 def _parse_address(address: str) -> tuple[bool, str]:

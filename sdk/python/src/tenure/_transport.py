@@ -47,9 +47,8 @@ ATTEMPT_TIMEOUT_S = 3.0
 _BACKOFF_FIRST_S = 0.025
 _BACKOFF_MAX_S = 1.0
 _NAMESPACE_CHECK = "/tenure.v1.NamespaceService/CheckNamespaceSupport"
-# gRPC reconnects without notice, possibly to another server. So only idempotent calls reuse a check
-# for namespace support, and only for this time.
-_NAMESPACE_CHECK_TTL_S = 1.0
+# The largest number of namespaces that a cluster can have.
+_CONFIRMED_NAMESPACES_MAX = 4096
 # Errors after which only another address can help.
 _MISCONFIGURATIONS = (UntrustedServerError, Http2RequiredError, NamespaceUnsupportedError)
 
@@ -273,17 +272,14 @@ class Transport:
     async def _check_before(
         self, runtime: Runtime, node: Node, connection: Connection, call: Call, is_first_round: bool
     ) -> None:
-        """Checks the connection, and its support for the call's namespace, where necessary."""
+        """Checks the connection and the call's namespace, where necessary."""
         # gRPC does not report whether a failed call was ever sent.
         if call.is_revocation or not (call.is_repeatable and connection.is_responsive):
             # A call that cannot be resent first looks for an address that passes.
             is_strict = not (call.is_repeatable or connection.is_responsive) and is_first_round
             await self.probe(runtime, node, connection, call.deadline, is_strict)
 
-        if not (call.is_idempotent and time.monotonic() < connection.supports_namespaces_until):
-            await self.check_namespace_support(
-                runtime, node, connection, call.namespace, call.deadline
-            )
+        await self.check_namespace_support(runtime, node, connection, call.namespace, call.deadline)
 
     async def probe(
         self,
@@ -317,12 +313,15 @@ class Transport:
     async def check_namespace_support(
         self, runtime: Runtime, node: Node, connection: Connection, namespace: str, deadline: float
     ) -> None:
-        """Raises unless the node honors the namespace. Servers before 0.5.0 would use the root."""
-        if not namespace:
+        """Raises unless the node receives the namespace. If a proxy drops it, the root is used.
+
+        Each namespace needs its own check, because a proxy that sets a fixed namespace passes the
+        check of that one.
+        """
+        if not namespace or namespace in node.confirmed_namespaces:
             return
 
-        started = time.monotonic()
-        limit = min(deadline - started, ATTEMPT_TIMEOUT_S)
+        limit = min(deadline - time.monotonic(), ATTEMPT_TIMEOUT_S)
         metadata = self.metadata(None, namespace)
         try:
             message, _ = await self._send(
@@ -336,12 +335,16 @@ class Transport:
             error.maybe_applied = False
             if error.is_transient or isinstance(error, _MISCONFIGURATIONS):
                 raise
-            raise _unsupported(node, namespace, _explain_failed_check(error)) from None
+            raise _unsupported(node, namespace, error.message) from None
 
         if received != namespace:
             hint = "check whether a proxy changes x-vault-namespace"
             raise _unsupported(node, namespace, f"the server received {received!r} instead; {hint}")
-        connection.supports_namespaces_until = started + _NAMESPACE_CHECK_TTL_S
+
+        # A namespace that does not exist passes the check too.
+        if len(node.confirmed_namespaces) >= _CONFIRMED_NAMESPACES_MAX:
+            node.confirmed_namespaces.clear()
+        node.confirmed_namespaces.add(namespace)
 
     async def _send(
         self,
@@ -398,12 +401,6 @@ def with_time_limit(error: TenureError, timeout: float) -> TenureError:
             "a quorum"
         )
     return error
-
-
-def _explain_failed_check(error: TenureError) -> str:
-    if error.code in (StatusCode.UNIMPLEMENTED, StatusCode.NOT_FOUND):
-        return "the server does not support namespaces; upgrade it, or select the root namespace"
-    return error.message
 
 
 def _unsupported(node: Node, namespace: str, problem: str) -> NamespaceUnsupportedError:
