@@ -1,9 +1,8 @@
-import { Metadata, ServiceError, status } from "@grpc/grpc-js";
+import { Metadata } from "@grpc/grpc-js";
 import { call, connect } from "./connect";
 import { CheckNamespaceSupportResponse, NamespaceServiceClient } from "./tenure/v1/namespace";
 
 const CHECK_TIMEOUT_MS = 30_000;
-const OLD_SERVER = [status.UNIMPLEMENTED, status.NOT_FOUND];
 
 /** Returns the configured namespace, such as `shop/eu/`, or "" for the root. The server validates it. */
 function configuredNamespace(): string {
@@ -14,8 +13,8 @@ function configuredNamespace(): string {
 }
 
 /**
- * Returns the metadata that selects the namespace, once the cluster has confirmed its support.
- * Servers before 0.5.0 ignore this metadata, and would use the root's secrets.
+ * Returns the metadata that selects the namespace, once the server has confirmed that it receives it.
+ * Behind a proxy that drops this metadata, calls would use the root's secrets.
  */
 export async function namespaceMetadata(): Promise<Metadata> {
   const metadata = new Metadata();
@@ -26,10 +25,7 @@ export async function namespaceMetadata(): Promise<Metadata> {
   const options = { deadline: Date.now() + CHECK_TIMEOUT_MS };
   const { namespacePath } = await call<CheckNamespaceSupportResponse>((done) =>
     connect(NamespaceServiceClient).checkNamespaceSupport({}, metadata, options, done),
-  ).catch((error: ServiceError) => {
-    if (!OLD_SERVER.includes(error.code)) throw error;
-    throw new Error("the server does not support namespaces; upgrade it, or set TENURE_NAMESPACE=root");
-  });
+  );
 
   if (namespacePath !== namespace) {
     throw new Error(`the server did not receive the namespace ${namespace}; check whether a proxy changes x-vault-namespace`);

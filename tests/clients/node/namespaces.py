@@ -40,7 +40,7 @@ def main() -> None:
         assert server.request("GET", "secret/data/example/node")[0] == 404
 
     variables = {"TENURE_ADDR": f"http://127.0.0.1:{free_ports(1)[0]}", "TENURE_NAMESPACE": "shop"}
-    subprocess.run(["node", "build/old_server.js"], env=os.environ | variables, check=True, timeout=TIMEOUT_SECONDS)
+    subprocess.run(["node", "build/failed_check.js"], env=os.environ | variables, check=True, timeout=TIMEOUT_SECONDS)
     print("the example uses its namespace, and does not log in to a server that would ignore it")
 
 

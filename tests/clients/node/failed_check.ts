@@ -1,4 +1,4 @@
-// Runs the example's login against servers that would ignore its namespace. Listens on TENURE_ADDR.
+// Runs the example's login against servers that fail the namespace check. Listens on TENURE_ADDR.
 import assert from "node:assert/strict";
 import { sendUnaryData, Server, ServerCredentials } from "@grpc/grpc-js";
 import { call, channel } from "./connect";
@@ -8,7 +8,7 @@ import { NamespaceServiceService } from "./tenure/v1/namespace";
 async function main(): Promise<void> {
   const server = new Server();
   await call((done) => server.bindAsync(new URL(process.env.TENURE_ADDR!).host, ServerCredentials.createInsecure(), done));
-  await assert.rejects(Session.start(), /does not support namespaces/);
+  await assert.rejects(Session.start(), /UNIMPLEMENTED/);
 
   server.addService(NamespaceServiceService, {
     checkNamespaceSupport: (_: unknown, respond: sendUnaryData<object>) => respond(null, {}),
