@@ -40,9 +40,6 @@ class KubernetesSecrets(unittest.TestCase):
         self.assertNotIn(TEMPLATE, helm("template", "tenure", str(CHART)))
         self.assertEqual(grants(["shop"], "--values", str(ROOT / "tests/helm/values/external.yaml")), [])
 
-    def test_values_of_an_earlier_chart_are_accepted(self) -> None:
-        self.assertNotIn(TEMPLATE, helm("template", "tenure", str(CHART), "--set", "server.kubernetesSecrets=null"))
-
     def test_releases_in_different_namespaces_do_not_collide(self) -> None:
         resources = grants(["shop"], release_namespace="blue") + grants(["shop"], release_namespace="green")
         self.assertEqual(len({(one["kind"], one["metadata"]["name"]) for one in resources}), 4)

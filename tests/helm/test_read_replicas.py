@@ -1,12 +1,8 @@
 """Checks that read replicas are part of the cluster, but are never taken for voters."""
 
-import shutil
-import tempfile
 import unittest
-from pathlib import Path
 
-import yaml  # type: ignore[import-untyped]
-from chart import CHART, VARIANTS, Rejected, Resource, Resources, helm, notes, render, variant
+from chart import VARIANTS, Rejected, Resource, Resources, notes, render, variant
 
 TWO = "server.readReplicas.count=2"
 # Arguments of --set in addition to TWO, and a pattern for the error.
@@ -147,14 +143,3 @@ class ReadReplicas(unittest.TestCase):
         for values, error in REJECTED:
             with self.subTest(values), self.assertRaisesRegex(Rejected, error):
                 render("--set", f"{TWO},{values}")
-
-    def test_values_of_a_release_that_predates_replicas_can_be_reused(self) -> None:
-        chart = Path(self.enterContext(tempfile.TemporaryDirectory()), "tenure")
-        shutil.copytree(CHART, chart)
-        values = yaml.safe_load((chart / "values.yaml").read_text())
-        del values["server"]["readReplicas"]
-        (chart / "values.yaml").write_text(yaml.safe_dump(values))
-        options = ("--kube-version", "1.30.0", "--values", str(VARIANTS["cert-manager"]))
-        self.assertEqual(helm("template", "tenure", str(chart), *options), helm("template", "tenure", str(CHART), *options))
-        with self.assertRaisesRegex(Rejected, "--reset-then-reuse-values"):
-            helm("template", "tenure", str(chart), *options, "--set", TWO)

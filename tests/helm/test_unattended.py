@@ -1,10 +1,7 @@
 """Checks the resources for self-initialization, cloud seals, OpenShift and the console."""
 
 import json
-import shutil
-import tempfile
 import unittest
-from pathlib import Path
 
 import yaml  # type: ignore[import-untyped]
 from chart import CHART, VARIANTS, Rejected, Resource, Resources, helm, render, variant
@@ -122,20 +119,6 @@ class Unattended(unittest.TestCase):
             command = ("template", "tenure", str(CHART), "--kube-version", "1.30.0", *UNATTENDED, *options)
             with self.subTest(options):
                 self.assertEqual(len({helm(*command) for _ in range(3)} | {helm(*command, "--is-upgrade")}), 1)
-
-    def test_values_of_an_older_release_can_be_reused(self) -> None:
-        """With --reuse-values, Helm replaces the chart's defaults with those of the installed chart."""
-        chart = Path(self.enterContext(tempfile.TemporaryDirectory()), "tenure")
-        shutil.copytree(CHART, chart)
-        values = yaml.safe_load((chart / "values.yaml").read_text())
-        del values["ui"], values["global"]["openshift"]
-        for key in ["seal", "workloadIdentity", "selfInit", "claim", "apply", "route"]:
-            del values["server"][key]
-        (chart / "values.yaml").write_text(yaml.safe_dump(values))
-        options = ("--kube-version", "1.30.0", "--values", str(VARIANTS["cert-manager"]), "--set", SEAL)
-        self.assertEqual(helm("template", "tenure", str(chart), *options), helm("template", "tenure", str(CHART), *options))
-        with self.assertRaisesRegex(Rejected, "--reset-then-reuse-values"):
-            helm("template", "tenure", str(chart), *options, "--set", "ui.enabled=true")
 
 
 class Platforms(unittest.TestCase):

@@ -6,8 +6,8 @@
 {{- end }}
 
 {{- define "tenure.apply.job" -}}
-{{- $server := .Values.server }}{{ $own := dig "apply" "job" "enabled" "-" $server | toString -}}
-{{- if or (eq $own "true") (and (eq $own "-") (or ($server.selfInit).enabled ($server.apply).files)) }}{{ include "tenure.server.enabled" . }}{{ end -}}
+{{- $server := .Values.server }}{{ $own := toString $server.apply.job.enabled -}}
+{{- if or (eq $own "true") (and (eq $own "-") (or $server.selfInit.enabled $server.apply.files)) }}{{ include "tenure.server.enabled" . }}{{ end -}}
 {{- end }}
 
 {{/*

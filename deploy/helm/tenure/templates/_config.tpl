@@ -15,7 +15,7 @@ seal {{ quote $type }} {
   {{- end }}
 }
 {{- end }}
-{{- if ($server.selfInit).enabled }}
+{{- if $server.selfInit.enabled }}
 
 {{ include "tenure.config.selfInit" . }}
 {{- end }}
@@ -154,9 +154,9 @@ Whether the nodes record the claim. By default, every cluster that could later e
 self-initialization does, unless its values avoid all RBAC resources.
 */}}
 {{- define "tenure.claim" -}}
-{{- $server := .Values.server }}{{ $own := dig "claim" "enabled" "-" $server | toString -}}
+{{- $server := .Values.server }}{{ $own := toString $server.claim.enabled -}}
 {{- $hasRbac := or $server.authDelegator.enabled (include "tenure.discovery" .) -}}
-{{- $default := or ($server.selfInit).enabled (and $hasRbac (include "tenure.hasSealProvider" .)) -}}
+{{- $default := or $server.selfInit.enabled (and $hasRbac (include "tenure.hasSealProvider" .)) -}}
 {{- if or (eq $own "true") (and (eq $own "-") $default) }}{{ include "tenure.server.enabled" . }}{{ end -}}
 {{- end }}
 

@@ -1,8 +1,5 @@
 {{/*
 Names and modes. Templates that answer a question return "true" or nothing.
-
-`helm upgrade --reuse-values` keeps the previous chart's defaults, so a section that was added in a
-later version can be missing. Read its switch with `dig` or in parentheses.
 */}}
 
 {{- define "tenure.fullname" -}}
@@ -33,11 +30,6 @@ releases of the same name do not collide, unless the namespace is named after th
 {{- end }}
 
 {{- define "tenure.server.enabled" -}}
-{{- /* Every template calls this before it reads the sections that need their defaults. */}}
-{{- $server := .Values.server }}
-{{- if and (not $server.claim) (or $server.selfInit $server.apply ($server.route).enabled (.Values.ui).enabled) }}
-  {{- fail "server.selfInit, server.apply, server.route and ui need this chart's default values: use --reset-then-reuse-values instead of --reuse-values" }}
-{{- end }}
 {{- $own := toString .Values.server.enabled -}}
 {{- if and (not (include "tenure.externalAddr" .)) (or (eq $own "true") (and (eq $own "-") .Values.global.enabled)) }}true{{ end -}}
 {{- end }}
@@ -60,7 +52,7 @@ releases of the same name do not collide, unless the namespace is named after th
 {{- end }}
 
 {{- define "tenure.ui" -}}
-{{- $own := toString (.Values.ui).enabled -}}
+{{- $own := toString .Values.ui.enabled -}}
 {{- if or (eq $own "true") (and (eq $own "-") .Values.global.enabled) }}{{ include "tenure.server.enabled" . }}{{ end -}}
 {{- end }}
 
@@ -75,12 +67,12 @@ releases of the same name do not collide, unless the namespace is named after th
 
 {{/* The service account annotations that select a cloud identity, as JSON. */}}
 {{- define "tenure.workloadIdentity" -}}
-{{- $identity := .Values.server.workloadIdentity | default dict }}{{ $annotations := dict }}
+{{- $identity := .Values.server.workloadIdentity }}{{ $annotations := dict }}
 {{- range $key, $value := dict
-  "eks.amazonaws.com/role-arn" ($identity.aws).roleArn
-  "iam.gke.io/gcp-service-account" ($identity.gcp).serviceAccount
-  "azure.workload.identity/client-id" ($identity.azure).clientId
-  "azure.workload.identity/tenant-id" ($identity.azure).tenantId }}
+  "eks.amazonaws.com/role-arn" $identity.aws.roleArn
+  "iam.gke.io/gcp-service-account" $identity.gcp.serviceAccount
+  "azure.workload.identity/client-id" $identity.azure.clientId
+  "azure.workload.identity/tenant-id" $identity.azure.tenantId }}
   {{- if $value }}{{ $_ := set $annotations $key $value }}{{ end }}
 {{- end }}
 {{- toJson $annotations }}

@@ -6,10 +6,7 @@ no selector of the voters matches them.
 {{/* The number of read replicas, or nothing if there are none. */}}
 {{- define "tenure.readReplicas" -}}
 {{- $own := .Values.server.readReplicas }}
-{{- if and ($own).count (include "tenure.server.enabled" .) }}
-  {{- if not (and ($own.service).port ($own.disruptionBudget).maxUnavailable) }}
-    {{- fail "server.readReplicas needs this chart's default values: use --reset-then-reuse-values instead of --reuse-values" }}
-  {{- end }}
+{{- if and $own.count (include "tenure.server.enabled" .) }}
   {{- int $own.count }}
 {{- end }}
 {{- end }}

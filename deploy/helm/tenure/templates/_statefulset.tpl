@@ -35,7 +35,7 @@ spec:
     metadata:
       labels:
         {{- include "tenure.podLabels" (list . $name $component $server) | nindent 8 }}
-        {{- if and (($server.workloadIdentity).azure).clientId (not (hasKey ($server.extraLabels | default dict) "azure.workload.identity/use")) }}
+        {{- if and $server.workloadIdentity.azure.clientId (not (hasKey ($server.extraLabels | default dict) "azure.workload.identity/use")) }}
         azure.workload.identity/use: "true"
         {{- end }}
       {{- $annotations := (include "tenure.fields" (list . 0 (pick $server "annotations")) | fromYaml).annotations | default dict }}
@@ -181,7 +181,7 @@ spec:
               mountPath: /etc/tenure/tls
               readOnly: true
             {{- end }}
-            {{- if ($server.selfInit).enabled }}
+            {{- if $server.selfInit.enabled }}
             {{- include "tenure.apply.volumeMounts" . | nindent 12 }}
             {{- if $server.selfInit.recoveryKeys.pgpKeys }}
             - name: pgp-keys
@@ -220,7 +220,7 @@ spec:
             # 0440 (group-readable), in decimal because YAML versions disagree on octal syntax.
             defaultMode: 288
         {{- end }}
-        {{- if ($server.selfInit).enabled }}
+        {{- if $server.selfInit.enabled }}
         {{- include "tenure.apply.volumes" . | nindent 8 }}
         {{- if $server.selfInit.recoveryKeys.pgpKeys }}
         - name: pgp-keys

@@ -28,7 +28,7 @@
   {{- fail "server.seal and the server's configuration enable more than one seal. To migrate, set `disabled: true` on the old one" }}
 {{- end }}
 
-{{- $azure := ($server.workloadIdentity).azure | default dict }}
+{{- $azure := $server.workloadIdentity.azure }}
 {{- if and $azure.tenantId (not $azure.clientId) }}
   {{- fail "server.workloadIdentity.azure.tenantId needs server.workloadIdentity.azure.clientId" }}
 {{- end }}
@@ -40,7 +40,7 @@
 {{- define "tenure.validate.selfInit" -}}
 {{- $server := .Values.server }}
 {{- $recovery := $server.selfInit.recoveryKeys }}
-{{- if ($server.selfInit).enabled }}
+{{- if $server.selfInit.enabled }}
   {{- $config := include "tenure.config.settings" . }}
   {{- if not (include "tenure.claim" .) }}
     {{- fail "server.selfInit needs server.claim.enabled, which keeps empty nodes from founding a second cluster" }}
@@ -131,7 +131,7 @@
   {{- end }}
 {{- else if or $job.prune $job.delete $job.resend }}
   {{- fail "server.apply.job.prune, delete and resend need server.apply.job.enabled" }}
-{{- else if and (or $apply.files $apply.secrets) (not ($server.selfInit).enabled) }}
+{{- else if and (or $apply.files $apply.secrets) (not $server.selfInit.enabled) }}
   {{- fail "server.apply.files and server.apply.secrets need server.selfInit.enabled or server.apply.job.enabled" }}
 {{- end }}
 {{- end }}

@@ -29,7 +29,7 @@
 {{- end }}
 
 {{- if not (include "tenure.server.enabled" .) }}
-  {{- range $key, $value := dict "selfInit" ($server.selfInit).enabled "apply.files" ($server.apply).files "route" ($server.route).enabled "readReplicas" ($server.readReplicas).count }}
+  {{- range $key, $value := dict "selfInit" $server.selfInit.enabled "apply.files" $server.apply.files "route" $server.route.enabled "readReplicas" $server.readReplicas.count }}
     {{- if $value }}
       {{- fail (printf "server.%s needs server.enabled, and no global.externalVaultAddr" $key) }}
     {{- end }}

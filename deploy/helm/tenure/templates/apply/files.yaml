@@ -1,5 +1,5 @@
 {{- $job := include "tenure.apply.job" . }}
-{{- if or $job (.Values.server.selfInit).enabled }}
+{{- if or $job .Values.server.selfInit.enabled }}
 {{- $name := include "tenure.apply.name" . }}
 {{- $files := dict }}
 {{- range $file, $content := .Values.server.apply.files }}

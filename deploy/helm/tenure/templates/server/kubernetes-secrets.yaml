@@ -1,7 +1,7 @@
 {{- if include "tenure.server.enabled" . }}
 {{- $name := include "tenure.fullname" . }}
 {{- $role := include "tenure.clusterWideName" (list . (print $name "-kubernetes-secrets")) }}
-{{- range (.Values.server.kubernetesSecrets).namespaces }}
+{{- range .Values.server.kubernetesSecrets.namespaces }}
 ---
 # Lets the Kubernetes secrets engine create and delete accounts, permissions and tokens. With `bind`
 # and `escalate`, Tenure's account can gain any permission in this namespace.

@@ -1,4 +1,4 @@
-{{- if and (include "tenure.server.enabled" .) (.Values.server.selfInit).enabled .Values.server.selfInit.recoveryKeys.pgpKeys }}
+{{- if and (include "tenure.server.enabled" .) .Values.server.selfInit.enabled .Values.server.selfInit.recoveryKeys.pgpKeys }}
 {{- $name := include "tenure.fullname" . -}}
 # The public keys to which self-initialization encrypts the recovery key shares.
 apiVersion: v1

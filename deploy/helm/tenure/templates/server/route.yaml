@@ -1,4 +1,4 @@
-{{- if and (include "tenure.server.enabled" .) (.Values.server.route).enabled }}
+{{- if and (include "tenure.server.enabled" .) .Values.server.route.enabled }}
 {{- $name := include "tenure.fullname" . }}
 {{- $route := .Values.server.route }}
 {{- $service := .Values.server.service }}
