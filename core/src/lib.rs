@@ -31,7 +31,6 @@ pub mod random;
 pub mod request_error;
 pub mod restore;
 pub mod seal;
-pub mod shared_map;
 pub mod state;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

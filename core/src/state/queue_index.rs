@@ -15,17 +15,16 @@
 
 use std::{
     collections::BTreeMap,
-    iter::successors,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use bytes::Bytes;
+use imbl::OrdSet;
 
 use super::{
     CleanupQueue, CredentialQueue, DeletionQueue, KvDeletions, Store, StoreError, StoredRecord,
     TAG, Table, successor,
 };
-use crate::shared_map::SharedMap;
 
 const TABLES: [u8; 4] = [
     CleanupQueue::ID,
@@ -42,7 +41,7 @@ type Rows = Vec<(Bytes, StoredRecord)>;
 /// The index of one applied state. Clone it for the next state, and record every write in between.
 #[derive(Clone, Default)]
 pub struct QueueIndex {
-    keys: SharedMap<Bytes, ()>,
+    keys: OrdSet<Bytes>,
     /// Disjoint ranges by their start. The clones for earlier and later states share them.
     complete: Arc<Mutex<BTreeMap<Bytes, CompleteRange>>>,
 }
@@ -69,7 +68,7 @@ impl QueueIndex {
         if self.keys.len() >= ENTRIES_MAX {
             *self = Self::default();
         }
-        self.keys.insert(Bytes::copy_from_slice(key), ());
+        self.keys.insert(Bytes::copy_from_slice(key));
     }
 
     /// Records that a key of any table was deleted.
@@ -82,8 +81,10 @@ impl QueueIndex {
     /// Records that a range was deleted.
     pub fn delete_range(&mut self, start: &Bytes, end: &Bytes) {
         if start < end {
-            self.keys
-                .remove_between(|key| key < start, |key| key >= end);
+            let deleted: Vec<_> = self.keys.range::<_, Bytes>(start..end).cloned().collect();
+            for key in &deleted {
+                self.keys.remove(key);
+            }
         }
     }
 
@@ -102,7 +103,10 @@ impl QueueIndex {
         let complete_to = self.complete_to(&start, store.revision()).min(end.clone());
 
         let mut rows = Rows::new();
-        let listed = self.keys_from(&start).take_while(|key| **key < complete_to);
+        let listed = self
+            .keys
+            .range::<_, Bytes>(&start..)
+            .take_while(|key| **key < complete_to);
         for key in listed.take(limit) {
             rows.extend(store.get(key)?.map(|record| (key.clone(), record)));
         }
@@ -111,7 +115,7 @@ impl QueueIndex {
         }
 
         let rest = scan_rest(&complete_to, limit - rows.len())?;
-        let unlisted = rest.iter().find(|(key, _)| self.keys.get(key).is_none());
+        let unlisted = rest.iter().find(|(key, _)| !self.keys.contains(key));
         let verified_to = match (unlisted, rest.last()) {
             (Some((key, _)), _) => key.clone(),
             (None, Some((last, _))) => successor(last),
@@ -123,11 +127,6 @@ impl QueueIndex {
 
         rows.extend(rest);
         Ok(rows)
-    }
-
-    fn keys_from<'a>(&'a self, start: &'a Bytes) -> impl Iterator<Item = &'a Bytes> {
-        successors(Some(start), |key| Some(self.keys.after(key)?.0))
-            .skip(usize::from(self.keys.get(start).is_none()))
     }
 
     /// Returns the end of the complete range that contains `start`, or else `start`.

@@ -12,13 +12,13 @@
 //!
 //! Clones share structure, so an update costs about the same with a million entries as with ten.
 
-use std::hash::Hash;
+use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
+use imbl::OrdMap;
 
 use crate::{
     barrier::{NameChain, TokenHash},
-    shared_map::SharedMap,
     state::{
         EntityTombstones, OrphanMarkers, PrefixTombstones, RevokedEntity, SharedTable, Store,
         StoreError, TAG, Table, TokenPathTombstones, Tombstones, key_of, range_of,
@@ -33,13 +33,13 @@ const LOAD_ROWS: usize = 1024;
 /// prefixes and entities.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Revocations {
-    tombstones: SharedMap<TokenHash, u64>,
-    markers: SharedMap<TokenHash, u64>,
-    prefixes: SharedMap<NameChain, u64>,
-    entities: SharedMap<RevokedEntity, u64>,
+    tombstones: OrdMap<TokenHash, u64>,
+    markers: OrdMap<TokenHash, u64>,
+    prefixes: OrdMap<NameChain, u64>,
+    entities: OrdMap<RevokedEntity, u64>,
     /// Revision of each namespace's latest source path revocation. Path tombstones are unlimited in
     /// number, so they are read from the state, and only for tokens no newer than this.
-    last_path_revocations: SharedMap<NamespaceId, u64>,
+    last_path_revocations: OrdMap<NamespaceId, u64>,
 }
 
 /// A parsed key of one of the tracked tables.
@@ -117,15 +117,14 @@ impl Revocations {
         remove_range::<OrphanMarkers>(&mut self.markers, start, end);
         remove_range::<PrefixTombstones>(&mut self.prefixes, start, end);
         remove_range::<EntityTombstones>(&mut self.entities, start, end);
-        self.last_path_revocations.remove_between(
-            |id| last_path_revocation_key(*id).as_ref() < start,
-            |id| last_path_revocation_key(*id).as_ref() >= end,
-        );
+        remove_where(&mut self.last_path_revocations, |id| {
+            (start..end).contains(&last_path_revocation_key(*id).as_ref())
+        });
     }
 
     /// Returns the token tombstones that await cleanup.
     pub fn tombstones(&self) -> impl Iterator<Item = &TokenHash> {
-        self.tombstones.iter().map(|(hash, _)| hash)
+        self.tombstones.keys()
     }
 
     /// Returns the number of token tombstones.
@@ -135,7 +134,7 @@ impl Revocations {
 
     /// Returns the orphan markers, which [`super::sweep_marker`] removes.
     pub fn markers(&self) -> impl Iterator<Item = &TokenHash> {
-        self.markers.iter().map(|(hash, _)| hash)
+        self.markers.keys()
     }
 
     /// Returns the number of orphan markers.
@@ -146,7 +145,7 @@ impl Revocations {
     /// Returns the revoked lease prefixes that await
     /// [`clean_up_prefix`](crate::lease::clean_up_prefix).
     pub fn prefixes(&self) -> impl Iterator<Item = &NameChain> {
-        self.prefixes.iter().map(|(chain, _)| chain)
+        self.prefixes.keys()
     }
 
     /// Returns the number of revoked lease prefixes.
@@ -295,17 +294,23 @@ fn last_path_revocation_key(namespace: NamespaceId) -> Bytes {
 }
 
 /// Removes a table's entries from `start` (inclusive) to `end` (exclusive).
-fn remove_range<T: SharedTable<Key: Ord + Hash>>(
-    rows: &mut SharedMap<T::Key, u64>,
+fn remove_range<T: SharedTable<Key: Ord + Clone>>(
+    rows: &mut OrdMap<T::Key, u64>,
     start: &[u8],
     end: &[u8],
 ) {
     let (first, last) = range_of::<T>(&[]);
     if start < last.as_ref() && first.as_ref() < end {
-        rows.remove_between(
-            |key| key_of::<T>(key).as_ref() < start,
-            |key| key_of::<T>(key).as_ref() >= end,
-        );
+        remove_where(rows, |key| {
+            (start..end).contains(&key_of::<T>(key).as_ref())
+        });
+    }
+}
+
+fn remove_where<K: Ord + Clone>(rows: &mut OrdMap<K, u64>, is_removed: impl Fn(&K) -> bool) {
+    let removed: Vec<_> = rows.keys().filter(|key| is_removed(key)).cloned().collect();
+    for key in &removed {
+        rows.remove(key);
     }
 }
 
@@ -326,13 +331,10 @@ fn parse_key(key: &[u8]) -> Option<TrackedKey> {
 }
 
 /// Returns the next key in round-robin order, so that one long cleanup does not starve the others.
-fn next_round_robin<'a, K: Ord + Hash + Clone>(
-    keys: &'a SharedMap<K, u64>,
-    after: Option<&K>,
-) -> Option<&'a K> {
+fn next_round_robin<'a, K: Ord>(keys: &'a OrdMap<K, u64>, after: Option<&K>) -> Option<&'a K> {
     after
-        .and_then(|after| keys.after(after))
-        .or_else(|| keys.first())
+        .and_then(|after| keys.range::<_, K>((Excluded(after), Unbounded)).next())
+        .or_else(|| keys.iter().next())
         .map(|(key, _)| key)
 }
 
