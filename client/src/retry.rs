@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use tenure_backoff::{Backoff, jitter};
 use tenure_proto::Rpc;
 use tonic::Code;
 
@@ -159,10 +160,8 @@ impl AttemptLimit {
 /// Returns the backoff after the zero-based `round` over all addresses. It doubles each round, and
 /// half of it is random, so that clients that failed together do not retry together.
 pub(crate) fn backoff(round: u32) -> Duration {
-    let max_backoff_ms = BACKOFF_FIRST_MS
-        .saturating_mul(1 << round.min(16))
-        .min(BACKOFF_MAX_MS);
-    Duration::from_millis(max_backoff_ms / 2 + random_u64() % (max_backoff_ms / 2 + 1))
+    let step = Backoff::from_millis(BACKOFF_FIRST_MS, BACKOFF_MAX_MS, 0).step(round);
+    step - jitter(step / 2)
 }
 
 /// Returns a random number from a fresh `RandomState`, which is good enough for jitter.

@@ -1,4 +1,7 @@
 //! Exponential backoff with jitter, so that clients that failed together do not retry together.
+//!
+//! backon computes the steps. Its jitter is not used, because it can exceed the maximum delay, and
+//! the simulator cannot seed it.
 
 #![forbid(unsafe_code)]
 
@@ -6,6 +9,11 @@ use std::{
     hash::{BuildHasher, RandomState},
     time::Duration,
 };
+
+use backon::{BackoffBuilder, ExponentialBuilder};
+
+/// After this many steps, even one nanosecond has grown to the longest `Duration`.
+const GROWING_STEPS_MAX: u32 = 96;
 
 /// The delays after consecutive failures. Each step is twice as long as the previous one.
 #[derive(Clone, Debug)]
@@ -28,10 +36,24 @@ impl Backoff {
         }
     }
 
+    /// Like [`Self::new`], with milliseconds.
+    pub const fn from_millis(first: u64, max: u64, jitter_percent: u32) -> Self {
+        Self::new(
+            Duration::from_millis(first),
+            Duration::from_millis(max),
+            jitter_percent,
+        )
+    }
+
     /// Returns the longest delay after a failure that `earlier_failures` preceded.
     pub fn step(&self, earlier_failures: u32) -> Duration {
-        let factor = 2_u32.saturating_pow(earlier_failures);
-        self.first.saturating_mul(factor).min(self.max)
+        ExponentialBuilder::new()
+            .with_min_delay(self.first)
+            .with_max_delay(self.max)
+            .without_max_times()
+            .build()
+            .nth(earlier_failures.min(GROWING_STEPS_MAX) as usize)
+            .unwrap_or(self.max)
     }
 
     /// Counts a failure, and returns the delay before the next attempt.

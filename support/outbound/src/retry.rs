@@ -1,18 +1,20 @@
 //! Paces the retries of a request that failed for a transient reason.
 
-use std::{
-    hash::{BuildHasher, RandomState},
-    time::Duration,
-};
+use std::time::Duration;
 
+use tenure_backoff::jitter;
 use tokio::time::{Instant, sleep};
 
 use crate::limits::{RETRY_DELAY_MS_MAX, RETRY_DELAY_MS_MIN, RETRY_WINDOW_MS_MAX};
 
+/// The average delays.
+const STEPS: tenure_backoff::Backoff =
+    tenure_backoff::Backoff::from_millis(RETRY_DELAY_MS_MIN, RETRY_DELAY_MS_MAX, 0);
+
 /// Exponential backoff with jitter, so that requests that fail together do not retry together.
 pub struct Backoff {
     retries_left: u32,
-    delay_ms: u64,
+    steps: tenure_backoff::Backoff,
     deadline: Instant,
 }
 
@@ -21,7 +23,7 @@ impl Backoff {
     pub fn new(retries_max: u32, deadline: Instant) -> Self {
         Self {
             retries_left: retries_max,
-            delay_ms: RETRY_DELAY_MS_MIN,
+            steps: STEPS,
             deadline: deadline.min(Instant::now() + Duration::from_millis(RETRY_WINDOW_MS_MAX)),
         }
     }
@@ -37,9 +39,8 @@ impl Backoff {
 
     fn next_delay(&mut self) -> Option<Duration> {
         self.retries_left = self.retries_left.checked_sub(1)?;
-        let jitter = RandomState::new().hash_one(()) % self.delay_ms;
-        let delay = Duration::from_millis(self.delay_ms / 2 + jitter);
-        self.delay_ms = (self.delay_ms * 2).min(RETRY_DELAY_MS_MAX);
+        let step = self.steps.next_delay();
+        let delay = step / 2 + jitter(step);
         (Instant::now() + delay < self.deadline).then_some(delay)
     }
 }

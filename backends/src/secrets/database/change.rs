@@ -7,6 +7,7 @@
 //! succeeded, so each attempt generates another one. A database with a password history would reject
 //! every repetition.
 
+use tenure_backoff::Backoff;
 use tenure_core::{
     request_error::RequestError,
     token::ErrorKind,
@@ -160,10 +161,8 @@ impl PasswordChange {
 }
 
 fn backoff_ms(failures: u32) -> u64 {
-    let factor = 1_u64.checked_shl(failures).unwrap_or(u64::MAX);
-    ROTATION_RETRY_MS_MIN
-        .saturating_mul(factor)
-        .min(ROTATION_RETRY_MS_MAX)
+    let backoff = Backoff::from_millis(ROTATION_RETRY_MS_MIN, ROTATION_RETRY_MS_MAX, 0);
+    u64::try_from(backoff.step(failures).as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Returns the error for a rotation in progress.

@@ -1,6 +1,8 @@
 //! The revocation queue. A terminated lease's credential stays queued until the external system has
 //! revoked it.
 
+use tenure_backoff::Backoff;
+
 use super::connection_key;
 use crate::{
     barrier::NameChain,
@@ -190,11 +192,8 @@ pub fn record_results(
 }
 
 fn backoff_ms(failures: u32) -> u64 {
-    let factor = 1_u64.checked_shl(failures.saturating_sub(1));
-    factor
-        .and_then(|factor| CREDENTIAL_RETRY_MS_MIN.checked_mul(factor))
-        .unwrap_or(CREDENTIAL_RETRY_MS_MAX)
-        .min(CREDENTIAL_RETRY_MS_MAX)
+    let backoff = Backoff::from_millis(CREDENTIAL_RETRY_MS_MIN, CREDENTIAL_RETRY_MS_MAX, 0);
+    u64::try_from(backoff.step(failures.saturating_sub(1)).as_millis()).unwrap_or(u64::MAX)
 }
 
 fn truncate_message(problem: &str) -> String {
