@@ -2,6 +2,8 @@
 //! child's policies must be a subset of its parent's. Disallowed policies take precedence over
 //! allowed ones.
 
+use wildcard::WildcardBuilder;
+
 use super::TokenError;
 use crate::{
     state::TokenRoleRecord,
@@ -83,22 +85,12 @@ fn matches_policy(glob: &PolicyName, name: &PolicyName) -> bool {
 
 /// Returns whether a name matches a glob pattern, in which each "*" matches any string.
 pub fn matches_glob(glob: &str, name: &str) -> bool {
-    let Some((first, rest)) = glob.split_once('*') else {
-        return glob == name;
-    };
-    let Some(mut left) = name.strip_prefix(first) else {
-        return false;
-    };
-    let mut parts: Vec<&str> = rest.split('*').collect();
-    let last = parts.pop().unwrap_or_default();
-    // Taking the earliest match of each part leaves the most input for the rest.
-    for part in parts {
-        match left.find(part) {
-            Some(at) => left = left.get(at + part.len()..).unwrap_or_default(),
-            None => return false,
-        }
-    }
-    left.len() >= last.len() && left.ends_with(last)
+    WildcardBuilder::new(glob.as_bytes())
+        .without_one_metasymbol()
+        .without_escape()
+        .build()
+        // Only an escape can make a pattern invalid.
+        .is_ok_and(|glob| glob.is_match(name.as_bytes()))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Validates function names at parse time, and rewrites `scratch` method calls to function calls.
 
 use gotmpl::parse::{Expr, ListNode, Node, PipeNode};
+use tenure_core::token::matches_glob;
 
 use super::functions::{self, UNSUPPORTED};
 
@@ -73,12 +74,4 @@ fn check_function(name: &str, denied: &[String]) -> Result<(), String> {
         Some((_, reason)) => Err(format!("function {name:?} is not supported: {reason}")),
         None => Err(format!("function {name:?} is not defined")),
     }
-}
-
-/// Returns whether `name` matches `pattern`, in which `*` stands for any characters.
-fn matches_glob(pattern: &str, name: &str) -> bool {
-    let parts: Vec<_> = pattern.split('*').map(regex::escape).collect();
-    let pattern = regex::Regex::new(&format!("^{}$", parts.join(".*")));
-    // A pattern that is too large to compile denies everything.
-    pattern.map_or(true, |pattern| pattern.is_match(name))
 }

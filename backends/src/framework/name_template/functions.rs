@@ -12,6 +12,7 @@ use gotmpl::{Template, TemplateError, Value};
 use tenure_core::{
     go_time,
     random::{Random, array, push_base62},
+    token::matches_glob,
     types::UnixMillis,
 };
 
@@ -81,7 +82,7 @@ pub(super) fn add(template: Template, now: UnixMillis, random: &mut dyn Random) 
             check_args_size(args)?;
             let pattern = arg_text(args.first());
             let value = arg_text(args.get(1));
-            Ok(Value::Bool(glob_matches(&pattern, &value)))
+            Ok(Value::Bool(matches_glob(&pattern, &value)))
         })
         .func("replace", |args| {
             check_args_size(args)?;
@@ -193,23 +194,4 @@ fn truncate(text: &str, length: usize) -> &str {
 
 fn hash(text: &str) -> String {
     hex::encode(digest(&SHA256, text.as_bytes()))
-}
-
-/// Returns whether `text` matches a pattern in which `*` matches any characters.
-pub(crate) fn glob_matches(pattern: &str, text: &str) -> bool {
-    let Some((start, rest)) = pattern.split_once('*') else {
-        return pattern == text;
-    };
-    let Some(mut text) = text.strip_prefix(start) else {
-        return false;
-    };
-    let mut parts: Vec<_> = rest.split('*').collect();
-    let end = parts.pop().unwrap_or_default();
-    for part in parts {
-        match text.split_once(part) {
-            Some((_, after)) => text = after,
-            None => return false,
-        }
-    }
-    text.ends_with(end)
 }

@@ -5,8 +5,11 @@ mod endpoints;
 mod record;
 
 use tenure_core::{
-    lease::credential::connection_key, random::Random, request_error::RequestError,
-    token::ErrorKind, types::Secret,
+    lease::credential::connection_key,
+    random::Random,
+    request_error::RequestError,
+    token::{ErrorKind, matches_glob},
+    types::Secret,
 };
 
 pub(super) use self::{
@@ -16,7 +19,6 @@ pub(super) use self::{
 use crate::{
     database::{DatabaseCall, DatabaseOperation, DatabaseServer},
     limits::DATABASE_CONNECTIONS_DEFAULT,
-    name_template::functions::glob_matches,
     password_policy::{self, Policy},
     request::{Request, Scope},
 };
@@ -35,7 +37,7 @@ impl Connection {
         if self
             .allowed_roles
             .iter()
-            .any(|pattern| glob_matches(pattern, role))
+            .any(|pattern| matches_glob(pattern, role))
         {
             Ok(())
         } else {
@@ -163,7 +165,7 @@ mod tests {
             ("*-ro", "app-rw", false),
             ("*p*", "app", true),
         ] {
-            assert_eq!(glob_matches(pattern, role), expected, "{pattern} {role}");
+            assert_eq!(matches_glob(pattern, role), expected, "{pattern} {role}");
         }
     }
 }
