@@ -68,6 +68,15 @@ pub fn parse_seconds(text: &str, max_seconds: u64) -> Result<u64, DurationError>
     }
 }
 
+/// Formats seconds as Go formats a duration, such as `1h0m5s`.
+pub fn format_seconds(total: u64) -> String {
+    match (total / 3_600, total / 60 % 60, total % 60) {
+        (0, 0, seconds) => format!("{seconds}s"),
+        (0, minutes, seconds) => format!("{minutes}m{seconds}s"),
+        (hours, minutes, seconds) => format!("{hours}h{minutes}m{seconds}s"),
+    }
+}
+
 /// Rejects a plus sign and surrounding whitespace.
 fn unadorned(text: &str) -> Result<&str, DurationError> {
     if text.trim() != text || text.starts_with('+') {

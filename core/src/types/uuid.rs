@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use uuid::{Builder, Uuid};
+
 use crate::{
     barrier::NameHash,
     random::{Random, array},
@@ -10,13 +12,7 @@ use crate::{
 
 /// Writes 16 bytes as a lower-case, hyphenated UUID.
 pub fn write_uuid(bytes: &[u8; 16], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let mut text = *b"00000000-0000-0000-0000-000000000000";
-    let mut bits = u128::from_be_bytes(*bytes);
-    for digit in text.iter_mut().rev().filter(|digit| **digit != b'-') {
-        *digit = b"0123456789abcdef"[(bits & 0xf) as usize];
-        bits >>= 4;
-    }
-    f.write_str(str::from_utf8(&text).map_err(|_| fmt::Error)?)
+    fmt::Display::fmt(Uuid::from_bytes_ref(bytes), f)
 }
 
 macro_rules! uuid {
@@ -31,10 +27,7 @@ macro_rules! uuid {
 
             /// Generates a random (version 4) UUID.
             pub fn issue(random: &mut dyn Random) -> Self {
-                let mut bytes: [u8; 16] = array(random);
-                bytes[6] = bytes[6] & 0x0f | 0x40;
-                bytes[8] = bytes[8] & 0x3f | 0x80;
-                Self(bytes)
+                Self(Builder::from_random_bytes(array(random)).into_uuid().into_bytes())
             }
 
             /// Creates an ID from raw bytes. Returns `None` if the length is wrong.
@@ -44,8 +37,8 @@ macro_rules! uuid {
 
             /// Parses the lower-case, hyphenated form. Returns `None` for anything else.
             pub fn parse(text: &str) -> Option<Self> {
-                let bytes = hex::decode(text.replace('-', "")).ok()?;
-                Self::from_slice(&bytes).filter(|id| id.to_string() == text)
+                let id = Self(Uuid::try_parse(text).ok()?.into_bytes());
+                (id.to_string() == text).then_some(id)
             }
 
             /// Returns the raw bytes.
@@ -88,10 +81,8 @@ uuid!(
 impl MountId {
     /// Derives a built-in mount's ID, a version 8 UUID, from the hash of its name.
     pub fn from_name_hash(name: &NameHash) -> Self {
-        let mut bytes = *name.as_bytes();
-        bytes[6] = bytes[6] & 0x0f | 0x80;
-        bytes[8] = bytes[8] & 0x3f | 0x80;
-        Self(bytes)
+        let id = Builder::from_custom_bytes(*name.as_bytes()).into_uuid();
+        Self(id.into_bytes())
     }
 }
 

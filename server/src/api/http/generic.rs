@@ -8,6 +8,7 @@ use http::{
     HeaderValue, Method, Request,
     header::{CONTENT_LENGTH, CONTENT_TYPE},
 };
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tenure_proto::{DESCENDANTS_OMITTED, v1};
 use tonic::{Code, Extensions, Status, body::Body, metadata::MetadataMap};
@@ -20,6 +21,13 @@ use super::{
     route_table::{self, RouteMatch},
 };
 use crate::{api::Services, error::Error};
+
+/// All but the unreserved characters of RFC 3986.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 /// The response to a generic call: a `SecretsService` call that is served through an HTTP route.
 #[derive(Default)]
@@ -83,7 +91,7 @@ pub async fn serve(
     let page = extensions.get::<Page>();
     let is_later_page = page.is_some_and(|Page(window)| window.after.is_some());
 
-    let uri = format!("/v1/{}{query}", percent_encode(path, b"/"));
+    let uri = format!("/v1/{}{query}", encode_path(path));
     let request = Request::builder().method(method).uri(uri);
     let full_body = http_body_util::Full::new(Bytes::from(body));
     let mut request = request
@@ -129,27 +137,23 @@ pub(crate) fn to_query(data: &[u8]) -> Result<String, Error> {
         query.push(if query.is_empty() { '?' } else { '&' });
         query.push_str(&format!(
             "{}={}",
-            percent_encode(name, b""),
-            percent_encode(&value, b"")
+            encode_component(name),
+            encode_component(&value)
         ));
     }
 
     Ok(query)
 }
 
-/// Percent-encodes `text`, except for unreserved characters and those in `plain`.
-pub(super) fn percent_encode(text: &str, plain: &[u8]) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'-' | b'.' | b'_' | b'~' => out.push(char::from(byte)),
-            _ if byte.is_ascii_alphanumeric() || plain.contains(&byte) => {
-                out.push(char::from(byte))
-            }
-            _ => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
+/// Percent-encodes all but the unreserved characters.
+pub(super) fn encode_component(text: &str) -> String {
+    utf8_percent_encode(text, RESERVED).to_string()
+}
+
+/// Like [`encode_component`], but keeps slashes.
+pub(super) fn encode_path(path: &str) -> String {
+    const RESERVED_IN_PATH: &AsciiSet = &RESERVED.remove(b'/');
+    utf8_percent_encode(path, RESERVED_IN_PATH).to_string()
 }
 
 fn response_from_reply(reply: Reply, path: &str) -> Result<GenericResponse, Error> {
@@ -285,7 +289,7 @@ mod tests {
 
     #[test]
     fn parameters_and_paths_are_encoded() {
-        assert_eq!(percent_encode("a b/ü%", b"/"), "a%20b/%C3%BC%25");
+        assert_eq!(encode_path("a b/ü%"), "a%20b/%C3%BC%25");
         let query = to_query(br#"{"a&b":"c=d","n":1}"#).ok().unwrap();
         assert_eq!(query, "?a%26b=c%3Dd&n=1");
         assert_eq!(to_query(b" ").ok().unwrap(), "");

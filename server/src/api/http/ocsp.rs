@@ -6,7 +6,10 @@ use http::{HeaderValue, Method, Uri};
 use serde_json::json;
 use tenure_core::types::Path;
 
-use super::{generic::percent_encode, route::percent_decode};
+use super::{
+    generic::{encode_component, encode_path},
+    route::percent_decode,
+};
 use crate::limits::HTTP_PATH_BYTES_MAX;
 
 /// The end of a responder's path.
@@ -48,8 +51,8 @@ pub fn rewrite_get(method: &Method, uri: &Uri) -> Option<Uri> {
         if Path::parse(rest).is_ok() || !is_der_sequence(&STANDARD.decode(request).ok()?) {
             return None;
         }
-        let responder = percent_encode(responder, b"/");
-        let request = percent_encode(request, b"");
+        let responder = encode_path(responder);
+        let request = encode_component(request);
         format!("{responder}?request={request}").parse().ok()
     })
 }

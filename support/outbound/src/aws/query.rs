@@ -1,10 +1,18 @@
 //! The AWS Query protocol of IAM and STS: form-encoded requests and XML responses.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tenure_aws_types::AwsValues;
 use tenure_core::types::Secret;
 use zeroize::Zeroizing;
 
 use crate::https::SendError;
+
+/// All but the unreserved characters of RFC 3986.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 /// The content type of a request.
 pub const FORM_CONTENT_TYPE: &str = "application/x-www-form-urlencoded; charset=utf-8";
@@ -112,13 +120,7 @@ pub fn encode_form<'p>(parameters: impl Iterator<Item = (&'p str, &'p str)>) -> 
 
 /// Appends `value`, percent-encoding every byte that is not unreserved.
 pub(super) fn push_encoded(text: &mut String, value: &str) {
-    for byte in value.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-            text.push(char::from(byte))
-        } else {
-            text.push_str(&format!("%{byte:02X}"))
-        }
-    }
+    text.extend(utf8_percent_encode(value, RESERVED));
 }
 
 /// Parses an XML response into its leaf elements by name, ignoring their nesting.

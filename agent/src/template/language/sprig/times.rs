@@ -78,10 +78,5 @@ fn parse_duration(text: &str) -> Option<Duration> {
 /// Formats a duration as Go does, such as `1h0m5s`.
 fn format_seconds(seconds: i64) -> String {
     let sign = if seconds < 0 { "-" } else { "" };
-    let total = seconds.unsigned_abs();
-    match (total / 3_600, total / 60 % 60, total % 60) {
-        (0, 0, seconds) => format!("{sign}{seconds}s"),
-        (0, minutes, seconds) => format!("{sign}{minutes}m{seconds}s"),
-        (hours, minutes, seconds) => format!("{sign}{hours}h{minutes}m{seconds}s"),
-    }
+    format!("{sign}{}", duration::format_seconds(seconds.unsigned_abs()))
 }

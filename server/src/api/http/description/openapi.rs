@@ -16,7 +16,7 @@ use super::{
     schema::{self, object_schema, query_parameters},
 };
 use crate::{
-    api::http::{Operation, generic::percent_encode},
+    api::http::{Operation, generic::encode_path},
     error::Error,
     limits::OPENAPI_OPERATIONS_MAX,
 };
@@ -40,7 +40,7 @@ pub fn openapi_document(
             if generic_mount_paths && !backend.is_built_in() {
                 (generic_prefix(backend), backend)
             } else {
-                (percent_encode(path, b"/"), backend)
+                (encode_path(path), backend)
             }
         })
         .collect();
