@@ -127,13 +127,13 @@ impl<'a> Body<'a> {
                 values: Values(fields),
             }),
             Ok(None) => Err(invalid("must be a JSON object")),
-            Err(JsonError::Malformed) => {
-                let position = json::error_position(text, DATA_BOUNDS);
+            Err(JsonError::Malformed(offset)) => {
+                let position = json::position(text, offset);
                 Err(invalid(&format!(
                     "must be valid JSON; the error is near {position}"
                 )))
             }
-            Err(JsonError::InvalidValue) => Err(invalid("contains an invalid number or string")),
+            Err(JsonError::InvalidValue(_)) => Err(invalid("contains an invalid number or string")),
             Err(JsonError::LimitExceeded("levels", _)) => Err(invalid("nested too deeply")),
             Err(JsonError::LimitExceeded(..)) => Err(invalid("too many values")),
         }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jiter::Peek;
 use tenure_core::request_error::RequestError;
 use zeroize::Zeroizing;
 
@@ -43,8 +44,8 @@ fn read(text: &str) -> Result<Fields<'_>, RequestError> {
 fn fields<'a>(reader: &mut Reader<'a>) -> Result<Fields<'a>, JsonError> {
     let mut found = Fields::new();
     reader.object(|reader, name| {
-        let (text, inner) = reader.with_text(|reader| match reader.peek() {
-            Some(b'{') => fields(reader).map(Some),
+        let (text, inner) = reader.with_text(|reader| match reader.peek()? {
+            Peek::Object => fields(reader).map(Some),
             _ => reader.skip().map(|()| None),
         })?;
         let node = Node {

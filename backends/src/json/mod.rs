@@ -3,23 +3,22 @@
 
 mod merge;
 mod reader;
-mod rfc3339;
 
 use std::{borrow::Cow, collections::BTreeMap};
 
+use jiter::Peek;
+use prost_types::Timestamp;
 use tenure_core::{
     policy::Parameters,
     request_error::RequestError,
     types::{
-        Ttl,
+        Ttl, UnixMillis, duration,
         limits::{JSON_DEPTH_MAX, JSON_VALUES_MAX},
     },
 };
 
 pub(crate) use merge::{merge, subkeys};
 pub(crate) use reader::{Bounds, JsonError, Reader};
-pub(crate) use rfc3339::time;
-pub use rfc3339::timestamp;
 pub use tenure_core::types::text::decode_base64 as base64;
 
 use crate::limits::{JSON_NUMBER_BYTES_MAX, JSON_STRINGS_MAX};
@@ -61,8 +60,8 @@ pub fn route_body(body: &[u8]) -> Result<Object<'_>, RequestError> {
         Err(JsonError::LimitExceeded(what, max)) => {
             Err(invalid(format!("has more than {max} {what}")))
         }
-        Err(JsonError::Malformed | JsonError::InvalidValue) => {
-            let position = error_position(text, ROUTE_BOUNDS);
+        Err(JsonError::Malformed(offset) | JsonError::InvalidValue(offset)) => {
+            let position = position(text, offset);
             Err(invalid(format!(
                 "is not valid JSON; the error is near {position}"
             )))
@@ -70,9 +69,9 @@ pub fn route_body(body: &[u8]) -> Result<Object<'_>, RequestError> {
     }
 }
 
-/// Returns the line and column at which reading a malformed document stops.
-pub(crate) fn error_position(text: &str, bounds: Bounds) -> String {
-    let before = Reader::readable_prefix(text, bounds);
+/// Returns the line and column of a byte offset.
+pub(crate) fn position(text: &str, offset: usize) -> String {
+    let (before, _) = text.split_at(text.floor_char_boundary(offset));
     let line = before.matches('\n').count() + 1;
     let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
     format!("line {line}, column {column}")
@@ -86,7 +85,7 @@ pub(crate) fn object<'a>(
     read_value: fn(&mut Reader<'a>) -> Result<(), JsonError>,
 ) -> Result<Option<Object<'a>>, JsonError> {
     Reader::read(text, bounds, |reader| {
-        if reader.peek() != Some(b'{') {
+        if reader.peek()? != Peek::Object {
             return read_value(reader).map(|()| None);
         }
         let mut fields = Object::new();
@@ -151,17 +150,20 @@ pub fn read_parameters(object: &str) -> Option<Parameters<'_>> {
     read.ok().map(|()| parameters)
 }
 
+/// Formats a time as RFC 3339.
+pub(crate) fn time(at: UnixMillis) -> String {
+    let ms = at.get();
+    let timestamp = Timestamp {
+        seconds: i64::try_from(ms / 1_000).unwrap_or(i64::MAX),
+        // Always below one billion.
+        nanos: i32::try_from(ms % 1_000 * 1_000_000).unwrap_or(0),
+    };
+    timestamp.to_string()
+}
+
 /// Formats a duration as Go does, which is what clients expect.
 pub(crate) fn go_duration(ttl: Option<Ttl>) -> String {
-    let seconds = ttl.map_or(0, Ttl::as_seconds);
-    let hours = seconds / 3600;
-    let minutes = seconds / 60 % 60;
-    let seconds = seconds % 60;
-    match (hours, minutes) {
-        (0, 0) => format!("{seconds}s"),
-        (0, _) => format!("{minutes}m{seconds}s"),
-        _ => format!("{hours}h{minutes}m{seconds}s"),
-    }
+    duration::format_seconds(ttl.map_or(0, Ttl::as_seconds))
 }
 
 #[cfg(test)]

@@ -1,8 +1,12 @@
-//! The JSON reader. It enforces limits so that a small input cannot expand in memory, and returns
-//! slices of the original text. It gives no special meaning to any key or string.
+//! Reads JSON with jiter. It enforces limits so that a small input cannot expand in memory, and
+//! returns slices of the original text. It gives no special meaning to any key or string.
+//!
+//! jiter unescapes strings in a buffer that is not zeroized. Skipping a value does not use that
+//! buffer, so a secret that is only stored or returned is never copied.
 
 use std::borrow::Cow;
 
+use jiter::{Jiter, JiterError, JiterErrorType, JsonErrorType, JsonValue, Peek};
 use tenure_core::policy::{Number, Value};
 
 /// Limits on a JSON document.
@@ -31,20 +35,23 @@ impl Bounds {
 /// A JSON parse error. It never includes any of the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JsonError {
-    /// The input is not valid JSON.
-    Malformed,
-    /// The input contains a number that is out of range or a string with an invalid escape.
-    InvalidValue,
+    /// The input is not valid JSON at this byte offset.
+    Malformed(usize),
+    /// A number is out of range, or a string has an invalid escape, at this byte offset.
+    InvalidValue(usize),
     /// The input exceeds the named limit.
     LimitExceeded(&'static str, usize),
 }
-use JsonError::{InvalidValue, Malformed};
+use JsonError::{InvalidValue, LimitExceeded, Malformed};
 
 type Result<T> = std::result::Result<T, JsonError>;
 
 /// A single-pass JSON reader.
 pub(crate) struct Reader<'a> {
-    rest: &'a str,
+    text: &'a str,
+    parser: Jiter<'a>,
+    /// The offset in `text` at which the parser's input starts.
+    parser_start: usize,
     bounds: Bounds,
     /// The remaining allowance under each limit.
     remaining: Bounds,
@@ -58,53 +65,21 @@ impl<'a> Reader<'a> {
         value: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
         let mut reader = Self {
-            rest: text,
+            text,
+            parser: Jiter::new(text),
+            parser_start: 0,
             bounds,
             remaining: bounds,
         };
         let value = value(&mut reader)?;
-        match reader.peek() {
-            None => Ok(value),
-            Some(_) => Err(Malformed),
-        }
+
+        reader.parse(Jiter::finish)?;
+        Ok(value)
     }
 
-    /// Returns the part of a document that is read before the first error.
-    pub fn readable_prefix(text: &'a str, bounds: Bounds) -> &'a str {
-        let mut reader = Self {
-            rest: text,
-            bounds,
-            remaining: bounds,
-        };
-        if reader.skip().is_ok() {
-            reader.peek();
-        }
-        text.strip_suffix(reader.rest).unwrap_or_default()
-    }
-
-    /// Skips whitespace and returns the next byte.
-    pub fn peek(&mut self) -> Option<u8> {
-        self.rest = self.rest.trim_start_matches([' ', '\t', '\n', '\r']);
-        self.rest.bytes().next()
-    }
-
-    /// Consumes `byte` if it is next.
-    fn consume_if_next(&mut self, byte: u8) -> bool {
-        let is_next = self.peek() == Some(byte);
-        if is_next {
-            self.rest = self.rest.get(1..).unwrap_or_default();
-        }
-        is_next
-    }
-
-    fn expect(&mut self, byte: u8) -> Result<()> {
-        self.consume_if_next(byte).then_some(()).ok_or(Malformed)
-    }
-
-    fn consume_bytes(&mut self, at: usize) -> Result<&'a str> {
-        let (before, after) = self.rest.split_at_checked(at).ok_or(Malformed)?;
-        self.rest = after;
-        Ok(before)
+    /// Skips whitespace and returns the start of the next value.
+    pub fn peek(&mut self) -> Result<Peek> {
+        self.parse(Jiter::peek)
     }
 
     /// Reads a value and also returns its raw text.
@@ -112,22 +87,23 @@ impl<'a> Reader<'a> {
         &mut self,
         value: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<(&'a str, T)> {
-        self.peek();
-        let text = self.rest;
+        self.peek()?;
+        let start = self.offset();
         let value = value(self)?;
-        let length = text.len().saturating_sub(self.rest.len());
-        Ok((text.get(..length).unwrap_or_default(), value))
+
+        let text = self.text.get(start..self.offset());
+        Ok((text.ok_or(Malformed(start))?, value))
     }
 
     /// Reads a value in the form that policies compare. Objects are validated, but their contents
     /// are dropped because policies do not inspect them.
     pub fn value(&mut self) -> Result<Value<'a>> {
-        Ok(match self.peek() {
-            Some(b'{') => {
+        Ok(match self.peek()? {
+            Peek::Object => {
                 self.object(|reader, _| reader.value().map(drop))?;
                 Value::Map(Default::default())
             }
-            Some(b'[') => {
+            Peek::Array => {
                 let mut items = Vec::new();
                 self.array(|reader| {
                     items.push(reader.value()?);
@@ -135,70 +111,117 @@ impl<'a> Reader<'a> {
                 })?;
                 Value::List(items)
             }
-            Some(b'"') => Value::Text(self.string()?),
-            Some(b't' | b'f' | b'n') => match self.keyword()? {
-                "true" => Value::Bool(true),
-                "false" => Value::Bool(false),
-                _ => Value::Null,
-            },
+            Peek::String => Value::Text(self.string()?),
+            Peek::Null => self.skip().map(|()| Value::Null)?,
+            first @ (Peek::True | Peek::False) => {
+                self.skip().map(|()| Value::Bool(first == Peek::True))?
+            }
             // Parse from the digits, so that an integer too large for a float keeps its exact
             // value.
-            _ => Value::Number(Number::parse(self.number()?).ok_or(InvalidValue)?),
+            _ => Value::Number(Number::parse(self.number()?).ok_or(InvalidValue(self.offset()))?),
         })
     }
 
     /// Skips a value.
     pub fn skip(&mut self) -> Result<()> {
-        match self.peek() {
-            Some(b'{') => self.object(|reader, _| reader.skip()),
-            Some(b'[') => self.array(Self::skip),
-            Some(b'"') => self.string().map(drop),
-            Some(b't' | b'f' | b'n') => self.keyword().map(drop),
+        match self.peek()? {
+            Peek::Object => self.object(|reader, _| reader.skip()),
+            Peek::Array => self.array(Self::skip),
+            Peek::String => {
+                self.count_value()?;
+                self.count_string()?;
+                self.parse(|parser| parser.known_bytes().map(drop))
+            }
+            Peek::True | Peek::False | Peek::Null => {
+                self.count_value()?;
+                self.parse(Jiter::next_skip)
+            }
             _ => self.number().map(drop),
         }
     }
 
     /// Reads an object. `field` receives each name and must consume its value.
     pub fn object(&mut self, mut field: impl FnMut(&mut Self, String) -> Result<()>) -> Result<()> {
-        self.nested(b'{', b'}', |reader| {
-            let name = reader.string_literal()?.into_owned();
-            reader.expect(b':')?;
-            field(reader, name)
+        self.nested(Peek::Object, |reader| {
+            let mut next = reader.parse(|parser| Ok(parser.known_object()?.map(str::to_owned)))?;
+            while let Some(name) = next {
+                reader.count_string()?;
+                field(reader, name)?;
+                next = reader.parse(|parser| Ok(parser.next_key()?.map(str::to_owned)))?;
+            }
+            Ok(())
         })
     }
 
     /// Reads an array. `item` must consume each value.
-    pub fn array(&mut self, item: impl FnMut(&mut Self) -> Result<()>) -> Result<()> {
-        self.nested(b'[', b']', item)
+    pub fn array(&mut self, mut item: impl FnMut(&mut Self) -> Result<()>) -> Result<()> {
+        self.nested(Peek::Array, |reader| {
+            let mut next = reader.parse(Jiter::known_array)?;
+            while next.is_some() {
+                item(reader)?;
+                next = reader.parse(Jiter::array_step)?;
+            }
+            Ok(())
+        })
     }
 
-    fn nested(
-        &mut self,
-        open: u8,
-        close: u8,
-        mut part: impl FnMut(&mut Self) -> Result<()>,
-    ) -> Result<()> {
-        self.count_value()?;
-        self.expect(open)?;
+    fn nested(&mut self, kind: Peek, members: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        self.start_value(kind)?;
         let levels = self.remaining.levels;
         self.remaining.levels = decrement(levels, "levels", self.bounds.levels)?;
-        if !self.consume_if_next(close) {
-            loop {
-                part(self)?;
-                if self.consume_if_next(close) {
-                    break;
-                }
-                self.expect(b',')?;
-            }
-        }
+
+        members(self)?;
         self.remaining.levels = levels;
         Ok(())
     }
 
     /// Reads a string and returns its unescaped contents.
     pub fn string(&mut self) -> Result<Cow<'a, str>> {
+        self.start_value(Peek::String)?;
+        self.count_string()?;
+
+        match self.parse(Jiter::next_value)? {
+            JsonValue::Str(text) => Ok(text),
+            _ => Err(Malformed(self.offset())),
+        }
+    }
+
+    /// Reads a number and returns its raw text.
+    fn number(&mut self) -> Result<&'a str> {
         self.count_value()?;
-        self.string_literal()
+        let (digits, ()) = self.with_text(Self::skip_number)?;
+
+        let bytes_max = self.bounds.number_bytes;
+        if digits.len() > bytes_max {
+            return Err(LimitExceeded("bytes in a number", bytes_max));
+        }
+        Ok(digits)
+    }
+
+    fn skip_number(&mut self) -> Result<()> {
+        let start = self.offset();
+
+        match self.parse(|parser| parser.next_number_bytes().map(drop)) {
+            // jiter stops at 4,300 digits before the point. A stored number can have more, with a
+            // negative exponent.
+            Err(InvalidValue(_)) => {
+                let number = self.text.get(start..).and_then(tenure_json::split_value);
+                let (digits, _) = number.ok_or(Malformed(start))?;
+                self.parser_start = start + digits.len();
+                self.parser = Jiter::new(self.text.get(self.parser_start..).unwrap_or_default());
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Counts the next value, and fails unless it is of this kind.
+    fn start_value(&mut self, kind: Peek) -> Result<()> {
+        self.count_value()?;
+        if self.peek()? != kind {
+            return Err(Malformed(self.offset()));
+        }
+        Ok(())
     }
 
     fn count_value(&mut self) -> Result<()> {
@@ -206,96 +229,39 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn string_literal(&mut self) -> Result<Cow<'a, str>> {
-        if self.peek() != Some(b'"') {
-            return Err(Malformed);
-        }
+    fn count_string(&mut self) -> Result<()> {
         self.remaining.strings = decrement(self.remaining.strings, "strings", self.bounds.strings)?;
+        Ok(())
+    }
 
-        let bytes = self.rest.as_bytes();
-        let mut end = 1;
-        let mut has_no_escapes = true;
-        loop {
-            end += plain_prefix_len(bytes.get(end..).unwrap_or_default());
-            match bytes.get(end) {
-                Some(b'"') => break,
-                Some(b'\\') => {
-                    has_no_escapes = false;
-                    end += 2;
-                }
-                _ => return Err(Malformed),
+    fn offset(&self) -> usize {
+        self.parser_start + self.parser.current_index()
+    }
+
+    /// Runs one step of the parser, and converts its error.
+    fn parse<T>(
+        &mut self,
+        step: impl FnOnce(&mut Jiter<'a>) -> std::result::Result<T, JiterError>,
+    ) -> Result<T> {
+        step(&mut self.parser).map_err(|error| {
+            let offset = self.parser_start + error.index;
+            match error.error_type {
+                JiterErrorType::JsonError(
+                    JsonErrorType::InvalidEscape
+                    | JsonErrorType::LoneLeadingSurrogateInHexEscape
+                    | JsonErrorType::UnexpectedEndOfHexEscape
+                    | JsonErrorType::NumberOutOfRange,
+                ) => InvalidValue(offset),
+                _ => Malformed(offset),
             }
-        }
-
-        let string_literal = self.consume_bytes(end + 1)?;
-        match string_literal.get(1..end).filter(|_| has_no_escapes) {
-            Some(text) => Ok(Cow::Borrowed(text)),
-            // `serde_json` handles escapes and surrogate pairs.
-            None => serde_json::from_str(string_literal)
-                .map(Cow::Owned)
-                .map_err(|_| InvalidValue),
-        }
+        })
     }
-
-    /// Reads `true`, `false` or `null`.
-    fn keyword(&mut self) -> Result<&'a str> {
-        self.count_value()?;
-        let mut words = ["true", "false", "null"].into_iter();
-        let found = words.find(|word| self.rest.starts_with(word));
-        self.consume_bytes(found.ok_or(Malformed)?.len())
-    }
-
-    /// Reads a number and returns its raw text.
-    fn number(&mut self) -> Result<&'a str> {
-        self.count_value()?;
-        let is_number_char = |c: char| matches!(c, '0'..='9' | '-' | '+' | '.' | 'e' | 'E');
-        let length = self
-            .rest
-            .find(|c| !is_number_char(c))
-            .unwrap_or(self.rest.len());
-        if length > self.bounds.number_bytes {
-            return Err(JsonError::LimitExceeded(
-                "bytes in a number",
-                self.bounds.number_bytes,
-            ));
-        }
-        let digits = self.consume_bytes(length)?;
-        is_number(digits).then_some(digits).ok_or(Malformed)
-    }
-}
-
-/// Returns the number of bytes before the first quote, backslash or control character.
-fn plain_prefix_len(bytes: &[u8]) -> usize {
-    const CHUNK_BYTES: usize = 16;
-    let is_plain = |byte: &u8| (*byte >= b' ') & (*byte != b'"') & (*byte != b'\\');
-    // Without an early exit, the compiler checks a chunk at once.
-    let is_all_plain =
-        |chunk: &&[u8; CHUNK_BYTES]| chunk.iter().fold(true, |all, byte| all & is_plain(byte));
-    let start = bytes.as_chunks().0.iter().take_while(is_all_plain).count() * CHUNK_BYTES;
-    start
-        + bytes[start..]
-            .iter()
-            .take_while(|byte| is_plain(byte))
-            .count()
 }
 
 fn decrement(remaining: usize, limit_name: &'static str, bound: usize) -> Result<usize> {
     remaining
         .checked_sub(1)
-        .ok_or(JsonError::LimitExceeded(limit_name, bound))
-}
-
-/// Checks the grammar of RFC 8259: `-? (0 | [1-9][0-9]*) (. [0-9]+)? ([eE] [+-]? [0-9]+)?`.
-fn is_number(text: &str) -> bool {
-    let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let text = text.strip_prefix('-').unwrap_or(text);
-    let (text, exponent) = match text.split_once(['e', 'E']) {
-        Some((text, exponent)) => (text, exponent.strip_prefix(['+', '-']).unwrap_or(exponent)),
-        None => (text, "0"),
-    };
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
-    let is_whole = digits(whole) && (whole == "0" || !whole.starts_with('0'));
-    is_whole && digits(fraction) && digits(exponent)
+        .ok_or(LimitExceeded(limit_name, bound))
 }
 
 #[cfg(test)]
@@ -428,20 +394,6 @@ mod tests {
     }
 
     #[test]
-    fn special_characters_are_found_anywhere_in_a_long_string() {
-        for special in [
-            "\"", "\\\"", "\\\\", "\\", "\\u00e9", "\n", "\u{1f}", "\u{7f}", "é",
-        ] {
-            for at in 0..=40 {
-                let text = format!("\"{}{special}{}\"", "a".repeat(at), "a".repeat(40 - at));
-                let expected = serde_json::from_str::<String>(&text).ok();
-                let found = crate::json::string(&text);
-                assert_eq!(found.as_deref(), expected.as_deref(), "{text}");
-            }
-        }
-    }
-
-    #[test]
     fn numbers_keep_their_digits() {
         for digits in [
             "12345678901234567890123",
@@ -456,7 +408,21 @@ mod tests {
             );
         }
         // Policies cannot compare a number of this size.
-        assert!(read("1E400") == Err(InvalidValue));
+        assert!(matches!(read("1E400"), Err(InvalidValue(_))));
+    }
+
+    #[test]
+    fn a_number_in_range_may_have_thousands_of_digits() {
+        let one = format!("1{}e-5000", "0".repeat(5_000));
+        let text = format!("[{one} ,{one}, \"x\"]");
+        assert_eq!(crate::json::items(&text), Some(vec![&*one, &*one, "\"x\""]));
+
+        let value = Reader::read(&one, Bounds::NONE, Reader::value);
+        assert!(value == Ok(Value::Number(Number::integer(1))));
+
+        let malformed = format!("[{one},x]");
+        let result = Reader::read(&malformed, Bounds::NONE, Reader::skip);
+        assert_eq!(result, Err(Malformed(malformed.len() - 2)));
     }
 
     #[test]

@@ -1,5 +1,10 @@
 //! Parses JSON into the same tree as HCL. Duplicate keys are preserved. Recursion is bounded by
 //! [`HCL_NESTING_MAX`].
+//!
+//! jiter reads only the strings. Stored policies may have syntax that JSON parsers reject: trailing
+//! commas, numbers such as `1.` and `-.5`, and tabs in strings.
+
+use jiter::{Jiter, JiterErrorType, JsonErrorType};
 
 use super::cursor::Cursor;
 use super::error::{SyntaxError, SyntaxErrorKind as Kind};
@@ -10,6 +15,7 @@ use crate::types::limits::HCL_NESTING_MAX;
 pub(super) fn read(text: &str) -> Result<Document, SyntaxError> {
     let mut parser = Parser {
         cursor: Cursor::new(text),
+        without_tabs: &text.replace('\t', " "),
     };
     let node = parser.node(0)?;
     match (node.kind, parser.peek()) {
@@ -24,6 +30,8 @@ pub(super) fn read(text: &str) -> Result<Document, SyntaxError> {
 
 struct Parser<'t> {
     cursor: Cursor<'t>,
+    /// The whole text with a space for each tab, in which jiter finds the end of a string.
+    without_tabs: &'t str,
 }
 
 impl Parser<'_> {
@@ -140,55 +148,39 @@ impl Parser<'_> {
 
     fn text(&mut self) -> Result<Word, SyntaxError> {
         let at = self.cursor.position();
-        let start = self.cursor.rest();
-        self.cursor.next();
+        let length = self.string_length()?;
+        let raw = self.cursor.take(length).to_owned();
 
-        let mut text = String::new();
-        loop {
-            let position = self.cursor.position();
-            match self.cursor.next() {
-                None | Some('\n') => return Err(Kind::Unterminated("string").at(at)),
-                Some('"') => break,
-                Some('\\') => text.push(self.escape()?),
-                Some(c @ '\0'..='\x1f') if c != '\t' => {
-                    return Err(
-                        Kind::Character("unexpected control character; escape it").at(position)
-                    );
-                }
-                Some(c) => text.push(c),
-            }
-        }
-
-        let raw = self.cursor.since(start).to_owned();
+        let escaped = raw.replace('\t', "\\t");
+        let text = Jiter::new(&escaped).next_str().map(str::to_owned);
+        let text = text.map_err(|_| Kind::Escape.at(at))?;
         Ok(Word { text, raw, at })
     }
 
-    fn escape(&mut self) -> Result<char, SyntaxError> {
-        let error = Kind::Escape.at(self.cursor.position());
-        let found = match self.cursor.next() {
-            Some(c @ ('"' | '\\' | '/')) => Some(c),
-            Some('b') => Some('\u{8}'),
-            Some('f') => Some('\u{c}'),
-            Some('n') => Some('\n'),
-            Some('r') => Some('\r'),
-            Some('t') => Some('\t'),
-            Some('u') => self.unicode(),
-            _ => None,
-        };
-        found.ok_or(error)
-    }
+    /// Validates the string at the cursor, and returns its length in bytes with its quotes.
+    fn string_length(&mut self) -> Result<usize, SyntaxError> {
+        let at = self.cursor.position();
+        let start = self.without_tabs.len() - self.cursor.rest().len();
+        let rest = self.without_tabs.get(start..).unwrap_or_default();
 
-    /// Parses the four hexadecimal digits of a `\u` escape, or a surrogate pair of two escapes.
-    fn unicode(&mut self) -> Option<char> {
-        let first = self.cursor.digits(4, 16)?;
-        if !(0xd800..0xdc00).contains(&first) {
-            return char::from_u32(first);
-        }
-        if !self.cursor.eat("\\u") {
-            return None;
-        }
-        let second = self.cursor.digits(4, 16)?;
-        let low = second.checked_sub(0xdc00).filter(|low| *low < 0x400)?;
-        char::from_u32(0x1_0000 + ((first - 0xd800) << 10) + low)
+        let mut parser = Jiter::new(rest);
+        let Err(error) = parser.next_bytes() else {
+            return Ok(parser.current_index());
+        };
+
+        self.cursor.take(rest.floor_char_boundary(error.index));
+        let kind = match error.error_type {
+            JiterErrorType::JsonError(JsonErrorType::EofWhileParsingString) => {
+                return Err(Kind::Unterminated("string").at(at));
+            }
+            JiterErrorType::JsonError(JsonErrorType::ControlCharacterWhileParsingString) => {
+                if self.cursor.peek() == Some('\n') {
+                    return Err(Kind::Unterminated("string").at(at));
+                }
+                Kind::Character("unexpected control character; escape it")
+            }
+            _ => Kind::Escape,
+        };
+        Err(kind.at(self.cursor.position()))
     }
 }

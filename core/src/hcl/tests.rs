@@ -105,6 +105,10 @@ fn json_parses_to_the_same_tree() {
             r#"{"a": [1, -2.5e1, "\u00e4\ud83d\ude00\/ ${x}",]}"#,
             "a=[1 -25.0 \"\u{e4}\u{1f600}/ ${x}\"]",
         ),
+        (
+            "{\t\"a\": [1., -.5, \"x\t\\\\\ty\"]}",
+            r#"a=[1.0 -0.5 "x\t\\\ty"]"#,
+        ),
         ("{}", ""),
     ] {
         assert_eq!(render_parsed(text), expected, "{text}");
@@ -210,6 +214,9 @@ fn errors_include_a_position_and_a_hint() {
             "{\"a\": \u{201c}x\u{201d}}",
             "line 1, column 7: unexpected typographic quote",
         ),
+        ("{\"a\": \"x\n}", "line 1, column 7: unterminated string"),
+        ("{\"a\": \"x\\\ty\"}", "line 1, column 10: unknown escape"),
+        ("{\"a\": \"x\0\"}", "line 1, column 9: unexpected control"),
         ("{\"a\": 0x10}", "line 1, column 7: expected a number"),
         ("{\"a\": 010}", "line 1, column 7: expected a number"),
         ("{\"a\": 1} b", "line 1, column 10: expected end of input"),

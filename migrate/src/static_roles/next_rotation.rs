@@ -2,8 +2,8 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use prost_types::Timestamp;
 use serde_json::Value;
-use tenure_backends::json::timestamp;
 use tenure_core::types::UnixMillis;
 
 use super::role::StaticRole;
@@ -68,7 +68,7 @@ impl NextRotation {
 
         match self {
             Self::At(seconds) => {
-                let time = timestamp(&(UNIX_EPOCH + Duration::from_secs(seconds)).into());
+                let time = Timestamp::from(UNIX_EPOCH + Duration::from_secs(seconds));
                 (
                     format!(
                         "The source next rotates the password at {time}. The copy works until then."

@@ -7,9 +7,7 @@ use serde::de::IgnoredAny;
 use tenure_backends::{AuditVisibility, Content};
 use tenure_core::barrier::AuditKey;
 
-use super::json_text::{
-    compact, end_of_value, escape_line_separators, is_portable_string, unescaped,
-};
+use super::json_text::{compact, escape_line_separators, is_portable_string, unescaped};
 use crate::limits::{
     AUDIT_LEVELS_MAX, AUDIT_NAME_BYTES_MAX, AUDIT_VALUES_BYTES_MAX, AUDIT_VALUES_MAX,
 };
@@ -72,7 +70,7 @@ impl<'a> JsonHasher<'a> {
     fn consume_value(&mut self) -> &'a str {
         self.peek();
         let rest = self.text.get(self.offset..).unwrap_or_default();
-        let raw = rest.get(..end_of_value(rest.as_bytes())).unwrap_or(rest);
+        let raw = tenure_json::split_value(rest).map_or(rest, |(raw, _)| raw);
         self.offset += raw.len();
         raw
     }

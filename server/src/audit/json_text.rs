@@ -1,8 +1,9 @@
-//! Scans and rewrites valid JSON as text, so that numbers keep every digit.
+//! Rewrites valid JSON as text, so that numbers keep every digit.
 
 use std::borrow::Cow;
 
-use memchr::{memchr, memchr2};
+use memchr::memchr;
+use tenure_json::split_value;
 
 /// The characters that JSON allows in a string, but at which some log readers split lines.
 const LINE_SEPARATORS: [(char, &str); 3] = [
@@ -31,11 +32,10 @@ pub(super) fn compact(raw: &str, depth_max: usize) -> Option<String> {
     let mut rest = raw.trim_ascii_start();
 
     while let Some(first) = rest.bytes().next() {
-        let length = match first {
-            b'"' => closing_quote(rest.as_bytes(), 0) + 1,
-            _ => 1,
+        let (token, tail) = match first {
+            b'"' => split_value(rest)?,
+            _ => rest.split_at_checked(1)?,
         };
-        let (token, tail) = rest.split_at_checked(length)?;
 
         match first {
             b'"' if !is_portable_string(token) => return None,
@@ -68,43 +68,4 @@ fn string_content(raw: &str) -> Option<Cow<'_, str>> {
     }
 
     serde_json::from_str(raw).ok().map(Cow::Owned)
-}
-
-/// Returns the length of the value at the start of the text.
-pub(super) fn end_of_value(text: &[u8]) -> usize {
-    let mut depth = 0_usize;
-    let mut offset = 0;
-
-    while let Some(byte) = text.get(offset) {
-        match byte {
-            b'"' if depth == 0 => return closing_quote(text, offset) + 1,
-            b'"' => offset = closing_quote(text, offset),
-            b'{' | b'[' => depth += 1,
-            b'}' | b']' if depth > 1 => depth -= 1,
-            b'}' | b']' => return offset + depth,
-            b',' | b':' | b' ' | b'\t' | b'\r' | b'\n' if depth == 0 => return offset,
-            _ => {}
-        }
-        offset += 1;
-    }
-
-    text.len()
-}
-
-/// Returns the offset of the quote that closes the one at `opening`.
-fn closing_quote(text: &[u8], opening: usize) -> usize {
-    let mut offset = opening + 1;
-
-    while let Some(found) = text
-        .get(offset..)
-        .and_then(|rest| memchr2(b'"', b'\\', rest))
-    {
-        offset += found;
-        if text.get(offset) == Some(&b'"') {
-            return offset;
-        }
-        offset += 2;
-    }
-
-    text.len()
 }

@@ -4,6 +4,9 @@
 //!
 //! They replace serde_json's `RawValue`. Its feature must stay off, because it gives a meaning to
 //! an object whose first key is that crate's private marker, which a user's data can contain.
+//!
+//! serde_json scans every value. jiter could also split the members, but it rejects data that must
+//! pass through: unpaired surrogates, over 200 levels, and integers of over 4,300 digits.
 
 #![forbid(unsafe_code)]
 
@@ -65,8 +68,9 @@ pub fn join_object(fields: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef
     text
 }
 
-/// Splits off the first value. Neither part has white space at its start.
-fn split_value(text: &str) -> Option<(&str, &str)> {
+/// Splits off the first value, or returns `None` if it is invalid. Neither part has white space at
+/// its start.
+pub fn split_value(text: &str) -> Option<(&str, &str)> {
     let text = text.trim_start_matches(WHITESPACE);
     let mut values = Deserializer::from_str(text).into_iter::<IgnoredAny>();
     values.next()?.ok()?;

@@ -18,9 +18,7 @@ pub fn null_if_empty(value: serde_json::Value) -> serde_json::Value {
 
 /// Returns a timestamp as an RFC 3339 string, or `null`.
 pub fn time(at: Option<&prost_types::Timestamp>) -> serde_json::Value {
-    at.map_or(serde_json::Value::Null, |at| {
-        tenure_backends::json::timestamp(at).into()
-    })
+    at.map_or(serde_json::Value::Null, |at| at.to_string().into())
 }
 
 /// Encodes the remaining uses as Vault and OpenBao do: 0 for unlimited, and -1 during the last use.
