@@ -5,6 +5,7 @@ use std::{fs, io, path::Path, time::Duration};
 
 use clap::Args;
 use tenure_client::{Client, Secret};
+use tenure_core::types::text;
 use tenure_outbound::{api_transport::ApiTransport, https::HttpClient};
 use tenure_url::{HttpUrl, unix_socket_path};
 use zeroize::Zeroizing;
@@ -266,8 +267,11 @@ impl ConnectionArgs {
             (Some(certificate), Some(key)) => {
                 let pem = fs::read(&certificate);
                 let pem = pem.map_err(|error| read_error(&certificate, error))?;
-                let secret = fs::read_to_string(&key).map_err(|error| read_error(&key, error))?;
-                builder = builder.client_certificate(pem, Secret::new(secret));
+                let secret = fs::read(&key)
+                    .map(Zeroizing::new)
+                    .and_then(|bytes| text::decode(&bytes).map_err(io::Error::other))
+                    .map_err(|error| read_error(&key, error))?;
+                builder = builder.client_certificate(pem, Secret::new(secret.as_str()));
             }
             _ => {
                 let message = "Error: -client-cert and -client-key must be used together";

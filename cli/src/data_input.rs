@@ -106,8 +106,7 @@ async fn read_fields(arguments: &[String], parse: Parser) -> Result<Fields, Fail
         match key {
             Some(key) => builder.append(key, single_value(key, name, &bytes)?),
             None => {
-                let content = dotenv::decode(&bytes)
-                    .ok_or_else(|| read_error(name, "it is not valid UTF-8 or UTF-16"))?;
+                let content = text::decode(&bytes).map_err(|error| read_error(name, error))?;
                 builder.merge(name, parse(&content)?);
             }
         }
@@ -205,8 +204,11 @@ async fn read(source: &str) -> Result<(&str, Zeroizing<Vec<u8>>), Failure> {
     Ok((name, result.map_err(|error| read_error(name, error))?))
 }
 
+const VALUE_NOT_UTF8: &str = "the input is not valid UTF-8, and a value is sent unchanged; \
+                              convert UTF-16 to UTF-8, or encode binary data in base64";
+
 fn single_value(key: &str, source_name: &str, bytes: &[u8]) -> Result<String, Failure> {
-    let value = text::from_utf8(bytes).map_err(|error| read_error(source_name, error))?;
+    let value = str::from_utf8(bytes).map_err(|_| read_error(source_name, VALUE_NOT_UTF8))?;
     if value.starts_with(text::BOM) {
         Console::new().error(&format!(
             "WARNING! The value of {key:?} starts with a byte order mark, which is sent \

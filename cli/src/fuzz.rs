@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    dotenv::{self, Export, Import},
+    dotenv::{Export, Import},
     output::{ExactJson, Fields},
 };
 
 /// Returns the variables of a dotenv file.
 pub fn import_dotenv(file: &[u8]) -> Option<BTreeMap<String, String>> {
-    let import = Import::parse(&dotenv::decode(file)?).ok()?;
+    let import = Import::parse(&tenure_core::types::text::decode(file).ok()?).ok()?;
     Some(import.values)
 }
 

@@ -48,10 +48,9 @@ impl Source {
     /// Reads the secret and trims surrounding whitespace.
     pub(crate) async fn read(&self, label: &str, console: &mut Console) -> Result<Secret, Failure> {
         let bytes = self.read_bytes(label, console).await?;
-        let text =
-            text::from_utf8(&bytes).map_err(|error| read_error(label, &self.name(), error))?;
+        let text = text::decode(&bytes).map_err(|error| read_error(label, &self.name(), error))?;
 
-        let secret = trimmed(text);
+        let secret = trimmed(&text);
         if secret.is_empty() {
             return Err(Failure::local(format!("Error: {label} is empty")));
         }
@@ -102,9 +101,9 @@ pub(crate) async fn password(
         return prompt_untrimmed(label, console).await;
     };
     let bytes = source.read_bytes(label, console).await?;
-    let text = text::from_utf8(&bytes)
+    let text = text::decode(&bytes)
         .map_err(|error| Failure::local(format!("Error reading {label}: {error}")))?;
-    Ok(strip_newline(text::without_bom(text)))
+    Ok(strip_newline(&text))
 }
 
 /// Returns an error that does not repeat `argument`, if that invalid argument looks like a key share.
@@ -160,9 +159,9 @@ async fn read_line(prompt: &str) -> io::Result<Secret> {
     let line = input::read_hidden_line(prompt, SECRET_BYTES_MAX).await?;
     let line = line.ok_or_else(too_long)?;
 
-    text::from_utf8(&line)
+    str::from_utf8(&line)
         .map(strip_newline)
-        .map_err(io::Error::other)
+        .map_err(|_| io::Error::other("the input is not valid UTF-8"))
 }
 
 async fn read_all(file: io::Result<File>) -> io::Result<Zeroizing<Vec<u8>>> {
@@ -221,6 +220,9 @@ mod tests {
         std::fs::write(&path, "\u{feff} a b \r\n").unwrap();
         let password = password(Some(source.clone()), &mut console).await.unwrap();
         assert_eq!(password.expose(), " a b ");
+        std::fs::write(&path, b"\xff\xfex\0\r\0\n\0").unwrap();
+        let secret = source.read("the token", &mut console).await.unwrap();
+        assert_eq!(secret.expose(), "x");
         std::fs::write(&path, "\n").unwrap();
         assert!(source.read("the token", &mut console).await.is_err());
         std::fs::write(&path, vec![b'a'; 70 << 10]).unwrap();

@@ -99,8 +99,8 @@ fn read(path: &Path, console: &mut Console) -> Result<Option<Secret>, Failure> {
     };
 
     let bytes = Zeroizing::new(fs::read(path).map_err(failed)?);
-    let content = text::from_utf8(&bytes).map_err(|error| failed(io::Error::other(error)))?;
-    let token = Secret::new(text::trim(content));
+    let content = text::decode(&bytes).map_err(|error| failed(io::Error::other(error)))?;
+    let token = Secret::new(text::trim(&content));
     if token.is_empty() {
         return Ok(None);
     }

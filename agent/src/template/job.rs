@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tenure_core::types::text;
 use tokio::time::Instant;
 
 use super::command::Command;
@@ -68,16 +69,15 @@ fn build_job(body: &TemplateBody, target: Target, to: &Path) -> Result<Job, Stri
     let (name, text) = match &body.text {
         TemplateSource::Inline(text) => ("(dynamic)".to_owned(), to_text(text.as_bytes())),
         TemplateSource::File(path) => {
-            let text = std::fs::read(path);
             let name = path.display().to_string();
-            let text = text.map_err(|error| format!("{name}: {error}"))?;
-            // Its actions would not be recognized, and the source would be copied unchanged.
-            if text.starts_with(b"\xff\xfe") || text.starts_with(b"\xfe\xff") {
-                return Err(format!(
-                    "{name}: starts with a UTF-16 byte order mark; save it as UTF-8"
-                ));
-            }
-            (name, to_text(&text))
+            let bytes = std::fs::read(path).map_err(|error| format!("{name}: {error}"))?;
+            let text = match text::decode(&bytes) {
+                Ok(text) => to_text(text.as_bytes()),
+                // A template in another encoding, such as Latin-1, is rendered byte for byte.
+                Err(error) if error.expected_utf8() => to_text(&bytes),
+                Err(error) => return Err(format!("{name}: {error}")),
+            };
+            (name, text)
         }
     };
 

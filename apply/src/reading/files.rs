@@ -111,7 +111,7 @@ fn find_files(
     Ok(())
 }
 
-/// Reads a regular file of UTF-8 text.
+/// Reads a regular text file.
 pub(crate) fn read_text(path: &Path, bytes_max: u64) -> Result<Zeroizing<String>, String> {
     let mut bytes = Zeroizing::new(Vec::new());
     // Opening a FIFO would block.
@@ -123,8 +123,7 @@ pub(crate) fn read_text(path: &Path, bytes_max: u64) -> Result<Zeroizing<String>
     if read.map_err(|error| error.to_string())? as u64 > bytes_max {
         return Err(format!("is larger than {bytes_max} bytes"));
     }
-    let content = text::from_utf8(&bytes).map_err(|error| error.to_string())?;
-    Ok(Zeroizing::new(text::without_bom(content).to_owned()))
+    text::decode(&bytes).map_err(|error| error.to_string())
 }
 
 fn parse(path: &Path) -> Result<Vec<Block>> {

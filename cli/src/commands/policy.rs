@@ -219,6 +219,6 @@ pub(super) async fn read_policy_file(file: &str) -> Result<String, Failure> {
         )));
     };
 
-    let text = text::from_utf8(&bytes).map_err(|error| failed(io::Error::other(error)))?;
-    Ok(text.to_owned())
+    let text = text::decode(&bytes).map_err(|error| failed(io::Error::other(error)))?;
+    Ok(text.as_str().to_owned())
 }

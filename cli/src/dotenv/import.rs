@@ -13,22 +13,6 @@ const WRAPPED: &str = "seems to continue a base64 value; put the whole value in 
 /// The shortest line length at which common tools wrap base64.
 const BASE64_LINE_MIN: usize = 60;
 
-/// Decodes UTF-16 with a byte order mark, which PowerShell writes, or else UTF-8.
-pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
-    let utf16 = |bytes: &[u8], to_unit: fn([u8; 2]) -> u16| match bytes.as_chunks() {
-        (pairs, []) => char::decode_utf16(pairs.iter().copied().map(to_unit))
-            .map(Result::ok)
-            .collect(),
-        _ => None,
-    };
-
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => Some(without_bom(str::from_utf8(bytes).ok()?).to_owned()),
-    }
-}
-
 /// The contents of a file.
 #[derive(Default)]
 pub(crate) struct Import {

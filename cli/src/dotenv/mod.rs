@@ -6,10 +6,7 @@ mod import;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::{
-    export::Export,
-    import::{Import, decode},
-};
+pub(crate) use self::{export::Export, import::Import};
 
 fn is_name_character(c: char) -> bool {
     c.is_ascii_alphanumeric() || "_.-".contains(c)

@@ -23,7 +23,8 @@ fn get<T: DeserializeOwned>(vector: &Value, name: &str) -> T {
 fn files_are_decoded() {
     for vector in vectors("decode") {
         let bytes = hex::decode(get::<String>(&vector, "hex")).unwrap();
-        assert_eq!(json!(decode(&bytes)), vector["text"], "{vector}");
+        let text = tenure_core::types::text::decode(&bytes).ok();
+        assert_eq!(json!(text.as_deref()), vector["text"], "{vector}");
     }
 }
 

@@ -153,7 +153,7 @@ fn belongs_to_another_program(path: &Path) -> bool {
     read_config(path).is_err() && matches!(mentions_helper(path), Ok(false))
 }
 
-/// Searches only the letters, to also find the key in UTF-16, or misspelled as `Token-Helper`.
+/// Searches only the letters, to find the key in any encoding, or misspelled as `Token-Helper`.
 fn mentions_helper(path: &Path) -> io::Result<bool> {
     const KEY: &[u8] = b"tokenhelper";
 

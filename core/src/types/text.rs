@@ -1,32 +1,45 @@
-//! Reads text as editors and shells save it: with a byte order mark, a trailing newline, or base64
-//! that is wrapped into lines.
+//! Reads text as editors and shells save it: as UTF-16, or with a byte order mark, a trailing
+//! newline, or base64 that is wrapped into lines.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use encoding_rs::{DecoderResult, UTF_8};
 use zeroize::Zeroizing;
 
 /// The byte order mark, which Windows tools write at the start of a UTF-8 file.
 pub const BOM: &str = "\u{feff}";
 
-/// The reason that a file is not UTF-8.
+/// Bytes that are invalid in a file's encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum EncodingError {
-    /// The file starts with a UTF-16 byte order mark, as after `>` in Windows PowerShell.
-    #[error("the input is UTF-16; save it as UTF-8")]
-    Utf16,
-    /// The file is binary, or has another encoding.
-    #[error("the input is not valid UTF-8")]
-    Invalid,
+#[error("line {line} is not valid {encoding}; save the file as UTF-8")]
+pub struct EncodingError {
+    line: usize,
+    encoding: &'static str,
 }
 
-/// Returns the contents of a file as a string, unchanged.
+impl EncodingError {
+    /// Returns whether the file has no UTF-16 byte order mark.
+    pub fn expected_utf8(&self) -> bool {
+        self.encoding == UTF_8.name()
+    }
+}
+
+/// Decodes a file as UTF-8, or as UTF-16 if its byte order mark says so, and removes the mark.
 ///
 /// # Errors
-/// The bytes are not UTF-8.
-pub fn from_utf8(bytes: &[u8]) -> Result<&str, EncodingError> {
-    std::str::from_utf8(bytes).map_err(|_| match bytes {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => EncodingError::Utf16,
-        _ => EncodingError::Invalid,
-    })
+/// The bytes are invalid in that encoding.
+pub fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, EncodingError> {
+    // The decoder never grows this string, so no reallocation leaves a copy of a secret in memory.
+    let mut decoder = UTF_8.new_decoder();
+    let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+    let mut text = Zeroizing::new(String::with_capacity(capacity.unwrap_or_default()));
+
+    match decoder.decode_to_string_without_replacement(bytes, &mut text, true) {
+        (DecoderResult::InputEmpty, _) => Ok(text),
+        _ => Err(EncodingError {
+            line: text.matches('\n').count() + 1,
+            encoding: decoder.encoding().name(),
+        }),
+    }
 }
 
 /// Removes a leading byte order mark.
@@ -80,9 +93,21 @@ mod tests {
     }
 
     #[test]
-    fn utf16_is_named() {
-        assert_eq!(from_utf8(b"\xff\xfea\0"), Err(EncodingError::Utf16));
-        assert_eq!(from_utf8(b"caf\xe9"), Err(EncodingError::Invalid));
-        assert_eq!(from_utf8("\u{feff}a".as_bytes()), Ok("\u{feff}a"));
+    fn a_byte_order_mark_selects_the_encoding() {
+        for saved in [
+            &b"a\xc3\xa9"[..],
+            b"\xef\xbb\xbfa\xc3\xa9",
+            b"\xff\xfea\0\xe9\0",
+            b"\xfe\xff\0a\0\xe9",
+        ] {
+            assert_eq!(*decode(saved).unwrap(), "aé", "{saved:?}");
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_line_and_the_encoding() {
+        let error = |saved: &[u8]| decode(saved).unwrap_err().to_string();
+        assert!(error(b"a\ncaf\xe9").starts_with("line 2 is not valid UTF-8"));
+        assert!(error(b"\xff\xfea\0b").starts_with("line 1 is not valid UTF-16LE"));
     }
 }

@@ -47,7 +47,7 @@ pub enum ConfigError {
         /// The I/O error.
         source: std::io::Error,
     },
-    /// A directory has no configuration files, or a file is too large or not UTF-8.
+    /// A directory has no configuration files, or a file is too large or not text.
     #[error("{}: {problem}", path.display())]
     File {
         /// The file or directory.

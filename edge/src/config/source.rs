@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tenure_core::hcl::{self, Document};
+use tenure_core::types::text;
 
 use super::error::{ConfigError, Origin};
 use crate::limits::FILE_BYTES_MAX;
@@ -89,17 +90,7 @@ pub fn read(path: &Path) -> Result<(Arc<Path>, Document), ConfigError> {
     }
 
     let bytes = std::fs::read(path).map_err(|e| unreadable(path, e))?;
-    if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
-        return Err(file_error("the file is UTF-16; save it as UTF-8".into()));
-    }
-    let text = String::from_utf8(bytes).map_err(|error| {
-        let valid_bytes = error.utf8_error().valid_up_to();
-        let before = error.as_bytes().iter().take(valid_bytes);
-        let line = before.filter(|byte| **byte == b'\n').count() + 1;
-        file_error(format!(
-            "line {line} is not valid UTF-8; save the file as UTF-8"
-        ))
-    })?;
+    let text = text::decode(&bytes).map_err(|error| file_error(error.to_string()))?;
 
     parse(path, &text)
 }

@@ -142,8 +142,8 @@ impl KeySource {
     /// Fails if it cannot be read or is empty. The message never includes the secret.
     pub fn text(&self) -> Result<Secret<String>, String> {
         let bytes = self.bytes()?;
-        let text = text::from_utf8(&bytes).map_err(|error| format!("{self:?}: {error}"))?;
-        match text::trim(text) {
+        let text = text::decode(&bytes).map_err(|error| format!("{self:?}: {error}"))?;
+        match text::trim(&text) {
             "" => Err(format!("{self:?} is empty")),
             text => Ok(Secret::new(text.to_owned())),
         }
@@ -160,7 +160,7 @@ impl KeySource {
         }
 
         let decoded = || {
-            let text = text::join_lines(text::from_utf8(&bytes).ok()?);
+            let text = text::join_lines(&text::decode(&bytes).ok()?);
             let decoded = hex::decode(text.as_bytes())
                 .ok()
                 .or_else(|| text::decode_base64(&text))?;

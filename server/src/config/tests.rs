@@ -486,12 +486,7 @@ fn windows_encodings_are_handled() {
         .encode_utf16()
         .flat_map(u16::to_le_bytes)
         .collect();
-    assert!(
-        load(&utf16)
-            .unwrap_err()
-            .to_string()
-            .contains("tenure.conf: the file is UTF-16")
-    );
+    assert_eq!(load(&utf16).unwrap(), name);
     let latin1: Vec<u8> = text.chars().map(|c| c as u8).collect();
     assert!(
         load(&latin1)

@@ -139,8 +139,8 @@ fn init_plan(recovery: Option<&RecoveryRecipients>) -> Result<InitPlan, String> 
     for file in recovery.iter().flat_map(|recovery| &recovery.pgp_key_files) {
         let bytes = std::fs::read(file)
             .map_err(|error| format!("failed to read PGP key {}: {error}", file.display()))?;
-        let decoded = text::from_utf8(&bytes).ok().map(|content| {
-            text::decode_base64(content).unwrap_or_else(|| text::without_bom(content).into())
+        let decoded = text::decode(&bytes).ok().map(|content| {
+            text::decode_base64(&content).unwrap_or_else(|| content.as_bytes().to_vec())
         });
         keys.push(decoded.unwrap_or(bytes));
     }

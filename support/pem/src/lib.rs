@@ -34,8 +34,8 @@ pub enum Error {
     /// The private key has a passphrase.
     #[error("the PEM private key is encrypted; decrypt it with openssl pkey")]
     EncryptedKey,
-    /// The text is UTF-16.
-    #[error("the PEM text is UTF-16; save it as UTF-8")]
+    /// The text is partly UTF-16, or UTF-16 without a byte order mark.
+    #[error("the PEM text is partly UTF-16, or lacks a byte order mark; save it as UTF-8")]
     Utf16,
     /// There is no certificate.
     #[error("found no PEM certificate (BEGIN CERTIFICATE)")]

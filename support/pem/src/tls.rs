@@ -1,5 +1,6 @@
 //! Reads the certificates and private keys of TLS.
 
+use encoding_rs::UTF_8;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use zeroize::Zeroizing;
 
@@ -76,10 +77,14 @@ pub fn identity(chain: &[CertificateDer<'_>], key_pem: &[u8]) -> Result<Zeroizin
     Ok(Zeroizing::new([chain.as_str(), key.as_str()].concat()))
 }
 
-/// Returns `pem` as a string. The text between its blocks may have any encoding.
+/// Decodes UTF-8, or UTF-16 with a byte order mark. The text between blocks may have invalid bytes.
 fn to_text(pem: &[u8]) -> Result<Zeroizing<String>, Error> {
-    let text = Zeroizing::new(String::from_utf8_lossy(pem).into_owned());
-    if text.contains("B\0E\0G\0I\0N") {
+    let (text, encoding, _) = UTF_8.decode(pem);
+    let text = Zeroizing::new(text.into_owned());
+
+    // Joined files can differ in their encoding, and no block may be skipped for that.
+    let has_skipped_utf8 = encoding != UTF_8 && pem.windows(5).any(|word| word == b"BEGIN");
+    if has_skipped_utf8 || text.contains("B\0E\0G\0I\0N") {
         return Err(Error::Utf16);
     }
     Ok(text)
@@ -176,9 +181,20 @@ mod tests {
     }
 
     #[test]
+    fn utf16_needs_a_byte_order_mark_and_cannot_be_joined_with_utf8() {
+        let utf8 = certificate().into_bytes();
+        let unmarked: Vec<_> = utf8.iter().flat_map(|byte| [*byte, 0]).collect();
+        let utf16 = [&[0xff, 0xfe], unmarked.as_slice()].concat();
+
+        assert_eq!(certificates(&utf16), certificates(&utf8));
+        assert_eq!(certificates(&utf16.repeat(2)).unwrap().len(), 2);
+        for pem in [unmarked, [&*utf8, &*utf16].concat(), [utf16, utf8].concat()] {
+            assert_eq!(certificates(&pem), Err(Error::Utf16));
+        }
+    }
+
+    #[test]
     fn an_error_names_the_cause() {
-        let utf16: Vec<_> = certificate().bytes().flat_map(|byte| [byte, 0]).collect();
-        assert_eq!(certificates(&utf16), Err(Error::Utf16));
         assert_eq!(certificates(b"/etc/ca.pem"), Err(Error::NoCertificate));
 
         let error = |text: String| private_key(text.as_bytes()).err();

@@ -225,7 +225,11 @@ impl Cert {
 }
 
 async fn read_text(path: &Path) -> Result<String, String> {
-    tokio::fs::read_to_string(path)
-        .await
-        .map_err(|error| format!("{}: {error}", path.display()))
+    let name = path.display();
+    let read = tokio::fs::read(path).await.map(zeroize::Zeroizing::new);
+    let bytes = read.map_err(|error| format!("{name}: {error}"))?;
+
+    let text = tenure_core::types::text::decode(&bytes);
+    text.map(|text| text.as_str().to_owned())
+        .map_err(|error| format!("{name}: {error}"))
 }

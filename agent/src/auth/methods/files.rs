@@ -102,12 +102,8 @@ pub(in crate::auth) fn read(path: &Path) -> Result<Option<Secret>, String> {
         return Err(format!("is longer than {SECRET_FILE_BYTES_MAX} bytes"));
     }
 
-    let text = text::trim(str::from_utf8(&bytes).map_err(|_| match bytes.as_slice() {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
-            "starts with a UTF-16 byte order mark; save it as UTF-8"
-        }
-        _ => "is not UTF-8 text",
-    })?);
+    let content = text::decode(&bytes).map_err(|error| error.to_string())?;
+    let text = text::trim(&content);
     Ok((!text.is_empty()).then(|| Secret::new(text)))
 }
 
@@ -116,11 +112,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn byte_order_mark_is_removed_or_reported() {
+    fn byte_order_mark_is_removed() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "\u{feff}role-id\r\n").unwrap();
         assert_eq!(read(file.path()).unwrap().unwrap().expose(), "role-id");
         std::fs::write(&file, b"\xff\xfer\0").unwrap();
-        assert!(read(file.path()).unwrap_err().contains("UTF-16"));
+        assert_eq!(read(file.path()).unwrap().unwrap().expose(), "r");
     }
 }

@@ -191,19 +191,19 @@ async fn collect_lease_ids(arguments: &[String]) -> Result<BTreeSet<String>, Fai
         }
 
         let read = tokio::task::spawn_blocking(|| {
-            let mut text = String::new();
+            let mut bytes = Vec::new();
             io::stdin()
                 .lock()
                 .take(IDS_BYTES_MAX + 1)
-                .read_to_string(&mut text)?;
+                .read_to_end(&mut bytes)?;
 
-            if text.len() as u64 > IDS_BYTES_MAX {
+            if bytes.len() as u64 > IDS_BYTES_MAX {
                 return Err(io::Error::other(format!(
                     "it exceeds {} MiB",
                     IDS_BYTES_MAX >> 20
                 )));
             }
-            Ok(text)
+            tenure_core::types::text::decode(&bytes).map_err(io::Error::other)
         });
         let text = read
             .await
@@ -211,8 +211,7 @@ async fn collect_lease_ids(arguments: &[String]) -> Result<BTreeSet<String>, Fai
             .map_err(|error| Failure::local(format!("Error reading standard input: {error}")))?;
 
         ids.extend(
-            tenure_core::types::text::without_bom(&text)
-                .split_whitespace()
+            text.split_whitespace()
                 .map(|id| trim_slashes(id).to_owned()),
         );
     }

@@ -44,13 +44,13 @@ pub(super) fn read(file: &str) -> Result<Vec<u8>, Failure> {
     Ok(decode(bytes))
 }
 
-/// Decodes base64, which may span lines. Other input only loses its byte order mark: the server
+/// Decodes base64, which may span lines. Other text is only converted to UTF-8: the server
 /// detects binary and armored keys.
 fn decode(bytes: Vec<u8>) -> Vec<u8> {
-    let Ok(saved) = text::from_utf8(&bytes) else {
+    let Ok(saved) = text::decode(&bytes) else {
         return bytes;
     };
-    text::decode_base64(saved).unwrap_or_else(|| text::without_bom(saved).into())
+    text::decode_base64(&saved).unwrap_or_else(|| saved.as_bytes().to_vec())
 }
 
 #[cfg(test)]

@@ -164,8 +164,8 @@ pub fn fields(content_type: Option<&HeaderValue>, bytes: &Bytes) -> Result<Field
 
 fn form_to_json(bytes: &[u8]) -> Result<String, Error> {
     let error_message = "invalid form data";
-    let text = text::from_utf8(bytes)
-        .map_err(|error| Error::invalid_argument(format!("{error_message}: {error}")))?;
+    let text = str::from_utf8(bytes)
+        .map_err(|_| Error::invalid_argument(format!("{error_message}: the body is not UTF-8")))?;
     let pairs = decode_pairs(text).ok_or_else(|| Error::invalid_argument(error_message))?;
     // Each pair becomes two JSON strings.
     if pairs.len() > JSON_STRINGS_MAX / 2 {

@@ -79,7 +79,7 @@ fn json_text_is_unchanged_unless_the_body_is_a_form() {
 
 /// `curl -d @file` declares a form, whatever the file holds.
 #[test]
-fn a_utf16_form_is_named() {
+fn a_form_must_be_utf8() {
     let error = form_to_json(b"\xff\xfe{\0}\0").err().unwrap();
-    assert!(error.message.contains("UTF-16"), "{}", error.message);
+    assert!(error.message.contains("not UTF-8"), "{}", error.message);
 }
