@@ -6,18 +6,18 @@ pub const FORMAT: u32 = 1;
 /// The cluster version of every release from before cluster versions were introduced.
 pub const BASELINE_CLUSTER_VERSION: u32 = 1;
 pub use tenure_proto::CLUSTER_VERSION;
-/// The cluster version from which members can be non-voters.
-pub const NON_VOTER_CLUSTER_VERSION: u32 = 6;
+/// The lowest cluster version at which this build serves. Older data is raised to it when it is first
+/// unsealed.
+pub const MINIMUM_CLUSTER_VERSION: u32 = 9;
+/// The last release that can raise a running cluster to [`MINIMUM_CLUSTER_VERSION`].
+pub const RAISING_RELEASE: &str = "0.8.0";
 /// The cluster version from which members can be fenced, and a non-voter can be recovered.
 pub const FENCE_CLUSTER_VERSION: u32 = 7;
 /// The cluster version from which a member stores its removal.
 pub const REMOVAL_CLUSTER_VERSION: u32 = 8;
-/// The cluster version from which the members compare their states.
-pub const STATE_CHECK_CLUSTER_VERSION: u32 = 9;
 /// The cluster version from which a restore can correct the backup's records.
 pub const CORRECTIONS_CLUSTER_VERSION: u32 = 10;
-/// The `format` of a non-voter's join request. An earlier release rejects it, where it would otherwise
-/// ignore the role and make the node a voter.
+/// The `format` of a non-voter's join request.
 pub const NON_VOTER_JOIN_FORMAT: u32 = 2;
 /// How long raising the cluster version waits for the members' status, before and after the commit.
 pub const RAISE_MEMBER_WAIT_MS: u64 = 3_000;

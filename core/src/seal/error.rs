@@ -2,7 +2,6 @@
 
 use crate::{
     barrier::{BarrierError, KeyringError},
-    cluster_version::VersionTooLow,
     state::ReadError,
 };
 
@@ -30,9 +29,6 @@ pub enum SealError {
     /// The automatic rotation settings are invalid.
     #[error("{0}")]
     Rotation(&'static str),
-    /// The cluster version does not allow the change yet.
-    #[error(transparent)]
-    Version(#[from] VersionTooLow),
     /// A required record is missing.
     #[error("required record {0} is missing")]
     Missing(&'static str),

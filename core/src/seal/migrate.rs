@@ -6,7 +6,6 @@
 use super::{SealError, ShareQuorum, recovery, rekey::replace_root_key, shared_key};
 use crate::{
     barrier::RootKey,
-    cluster_version::{self, ClusterVersion},
     random::Random,
     state::{
         RecoveryKeys, SealConfig, SealConfigs, SharesBackups, StoredRootKey, StoredRootKeys, Table,
@@ -25,34 +24,10 @@ pub enum NewSeal {
     Provider(RootKey, StoredRootKey),
 }
 
-/// Checks that every cluster member runs a release that supports seal migration. An older release
-/// would wrap the root key with its old provider again.
-///
-/// # Errors
-/// The cluster version has not been raised.
-pub fn check_can_migrate(view: &View<'_>) -> Result<(), SealError> {
-    let checked = cluster_version::require(view, ClusterVersion::V2, "seal migration");
-    Ok(checked?)
-}
-
-/// Checks that every cluster member runs a release that can unseal with this type of provider.
-///
-/// # Errors
-/// The cluster version has not been raised.
-pub fn check_can_migrate_to(view: &View<'_>, provider: &str) -> Result<(), SealError> {
-    let feature = match provider {
-        "gcpckms" => "migration to seal \"gcpckms\"",
-        "azurekeyvault" => "migration to seal \"azurekeyvault\"",
-        _ => return Ok(()),
-    };
-    Ok(cluster_version::require(view, ClusterVersion::V5, feature)?)
-}
-
 /// Plans the migration to `seal`. It invalidates every earlier [`ShareQuorum`], including `quorum`.
 ///
 /// # Errors
-/// The cluster version is too low, the shares or the seal changed since the quorum was verified,
-/// or storage cannot be read.
+/// The shares or the seal changed since the quorum was verified, or storage cannot be read.
 pub fn migrate(
     view: &View<'_>,
     quorum: &ShareQuorum,
@@ -60,7 +35,6 @@ pub fn migrate(
     now: UnixMillis,
     random: &mut dyn Random,
 ) -> Result<Txn, SealError> {
-    check_can_migrate(view)?;
     quorum.check(view)?;
 
     let barrier = view.barrier();
@@ -75,7 +49,6 @@ pub fn migrate(
             (ShareKind::Recovery, ShareKind::Root)
         }
         NewSeal::Provider(root, stored) => {
-            check_can_migrate_to(view, &stored.provider)?;
             replace_root_key(view, &mut txn, root, random)?;
             recovery::rewrap(view, &mut txn, &key_from_shares, root, random)?;
             txn.insert_plain::<StoredRootKeys>(&(), stored)?;

@@ -19,7 +19,7 @@ mod stored;
 pub use backup::{delete_shares_backup, shares_backup};
 pub use error::SealError;
 pub use follow::{CurrentKeys, follow};
-pub use migrate::{NewSeal, check_can_migrate, check_can_migrate_to, migrate};
+pub use migrate::{NewSeal, migrate};
 pub use quorum::{ShareQuorum, shared_key};
 pub use rekey::{CandidateKey, has_shares, rekey};
 pub use rotate::{KeyStatus, key_status, rotate};

@@ -12,7 +12,6 @@ use super::{
 };
 use crate::{
     barrier::{Barrier, KeyringError, RootKey},
-    cluster_version::{self, ClusterVersion},
     random::Random,
     state::{
         Keyrings, RecoverableRootKeys, RootKeys, RootKeysBefore, Store, StoredRootKey,
@@ -35,11 +34,9 @@ pub fn is_enabled(store: &dyn Store) -> Result<bool, SealError> {
 /// Checks that recovery unseal can be enabled.
 ///
 /// # Errors
-/// The cluster does not use auto-unseal, or its version is too low: an older release would replace
-/// a key without replacing the copy.
+/// The cluster does not use auto-unseal.
 pub fn check_can_enable(view: &View<'_>) -> Result<(), SealError> {
     has_shares(view, ShareKind::Recovery)?;
-    cluster_version::require(view, ClusterVersion::V5, "recovery unseal")?;
     Ok(())
 }
 

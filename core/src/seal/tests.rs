@@ -18,7 +18,7 @@ use crate::{
     testing::{MemoryStore, TestRandom, cases},
     token::ShareKind,
     types::{
-        ClusterVersion, PolicyName, Secret, Ttl, UnixMillis,
+        PolicyName, Secret, Ttl, UnixMillis,
         limits::{
             ROOT_KEY_COPY_TERMS_MAX, ROTATION_INTERVAL_SECONDS_MIN, ROTATION_OPERATIONS_MAX,
             ROTATION_OPERATIONS_MIN,
@@ -509,14 +509,10 @@ fn migrations_keep_the_shares_and_retire_the_old_seal() {
 }
 
 #[test]
-fn migration_needs_the_current_shares_and_cluster_version_2() {
+fn migration_needs_the_current_shares() {
     let mut cluster = TestCluster::new(1);
     let seal = cluster.new_provider_seal();
     let quorum = cluster.verify_quorum(&cluster.shares[..3]).unwrap();
-    cluster.store.set_cluster_version(ClusterVersion::V1);
-    let result = cluster.migrate(&quorum, &seal);
-    assert!(matches!(result, Err(SealError::Version(_))));
-    cluster.store.set_cluster_version(ClusterVersion::V2);
     cluster.rekey(3, 2);
     let result = cluster.migrate(&quorum, &seal);
     assert!(matches!(result, Err(SealError::Stale)));
@@ -622,21 +618,4 @@ fn keys_from_before_disabling_do_not_open_the_later_state() {
         assert!(cluster.caught_up_barrier(&barrier).is_err());
     }
     cluster.assert_reads_all(&cluster.active);
-}
-
-#[test]
-fn recovery_unseal_and_new_providers_need_cluster_version_5() {
-    let mut cluster = TestCluster::with_provider();
-    for (version, is_allowed) in [(ClusterVersion::V4, false), (ClusterVersion::V5, true)] {
-        cluster.store.set_cluster_version(version);
-        assert_eq!(cluster.enable_recovery_unseal().is_ok(), is_allowed);
-        for provider in ["gcpckms", "azurekeyvault"] {
-            let mut seal = cluster.new_provider_seal();
-            if let NewSeal::Provider(_, stored) = &mut seal {
-                provider.clone_into(&mut stored.provider);
-            }
-            let result = cluster.migrate(&cluster.quorum(), &seal);
-            assert_eq!(result.is_ok(), is_allowed);
-        }
-    }
 }

@@ -28,8 +28,6 @@ pub struct Network {
     /// The connection for append requests: `Calls` for heartbeats, `Log` for entries.
     pub(super) append_class: TrafficClass,
     pub(super) heartbeat_timeout: Duration,
-    /// Whether the peer's last response permitted several heartbeats on one stream.
-    pub(super) keeps_heartbeat_stream: bool,
     pub(super) heartbeats: Option<HeartbeatStream>,
     pub(super) heartbeat_sent_at: Option<Instant>,
 }

@@ -76,28 +76,17 @@ impl Network {
             .map_err(|error| Status::unavailable(error.to_string()))?;
         let (requests, body) = mpsc::channel(1);
         let _ = requests.try_send(request);
-        // Without the sender, the request ends after this heartbeat.
-        let requests = self.keeps_heartbeat_stream.then_some(requests);
 
         let mut opening = Request::new(ReceiverStream::new(body));
         let yes = MetadataValue::from_static("yes");
         opening.metadata_mut().insert(HEARTBEAT_HEADER, yes);
-        let (headers, mut responses, _) = client.append(opening).await?.into_parts();
+        let mut responses = client.append(opening).await?.into_inner();
         let response = responses.message().await?;
 
-        self.keeps_heartbeat_stream = headers.contains_key(HEARTBEAT_HEADER);
-        match requests {
-            Some(requests) if self.keeps_heartbeat_stream => {
-                self.heartbeats = Some(HeartbeatStream {
-                    requests,
-                    responses,
-                });
-            }
-            Some(_) => {}
-            // Let the stream end, because a peer closes a connection that resets many streams.
-            None => drop(responses.message().await),
-        }
-
+        self.heartbeats = Some(HeartbeatStream {
+            requests,
+            responses,
+        });
         response.ok_or_else(|| Status::unavailable("the peer closed the stream before responding"))
     }
 }

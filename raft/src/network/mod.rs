@@ -60,7 +60,6 @@ impl NetworkFactory {
             node: node.clone(),
             append_class,
             heartbeat_timeout: self.timing.heartbeat_timeout(),
-            keeps_heartbeat_stream: false,
             heartbeats: None,
             heartbeat_sent_at: None,
         }

@@ -42,7 +42,8 @@ pub enum ActivateError {
 
 impl Node {
     /// Activates this leader: commits its opening entry and starts the sequencer. May be called
-    /// again in the same term after the sequencer has stopped.
+    /// again in the same term after the sequencer has stopped. Below the minimum cluster version, the
+    /// node becomes active only with a raise.
     ///
     /// # Errors
     /// This node is not the leader, or the entry was not committed.
@@ -50,7 +51,7 @@ impl Node {
         let core = self.core().ok_or(ActivateError::NotLeader)?;
         let mut last = self.shared.activating.lock().await;
         let leader = core.leadership().ok_or(ActivateError::NotLeader)?;
-        if self.is_active() {
+        if self.is_sequencing() {
             return Ok(());
         }
         if self.is_withdrawn() {
@@ -146,9 +147,14 @@ impl Node {
         Ok(())
     }
 
-    /// Returns whether this node is active: it leads the term it was activated in, is not
-    /// transferring leadership, has a working disk, and was recently acknowledged by a quorum.
+    /// Returns whether this node is active: it can commit, and the cluster has the minimum version.
     pub fn is_active(&self) -> bool {
+        self.is_sequencing() && !self.is_below_minimum_version()
+    }
+
+    /// Returns whether this node leads the term it was activated in, is not transferring leadership,
+    /// has a working disk, and was recently acknowledged by a quorum.
+    pub(super) fn is_sequencing(&self) -> bool {
         let Some(core) = self.core() else {
             return false;
         };

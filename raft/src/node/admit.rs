@@ -104,8 +104,6 @@ impl Node {
         }
 
         check_joining_node(core, &request)?;
-        core.check_role_is_supported(member.role)
-            .map_err(|error| Status::failed_precondition(error.to_string()))?;
         self.check_name(core, &member).await?;
         self.check_key(core, &member).await?;
         let id = self.allocate(&member, token).await?;

@@ -177,7 +177,7 @@ impl Node {
             let leader = core.raft.server_metrics().borrow_watched().current_leader;
             let sample = leader.and_then(|id| Some((id, self.recent_sample(core, id)?)));
             if let Some((leader, sample)) = sample
-                && sample.leads == Some(false)
+                && !sample.leads
             {
                 self.campaign_after_lease(core, leader).await;
             }
@@ -362,7 +362,7 @@ impl Node {
         let leader = core.raft.server_metrics().borrow_watched().current_leader;
         leader.is_some_and(|id| {
             let sample = self.recent_sample(core, id);
-            id == core.identity.node_id || sample.is_some_and(|peer| peer.leads != Some(false))
+            id == core.identity.node_id || sample.is_some_and(|peer| peer.leads)
         })
     }
 

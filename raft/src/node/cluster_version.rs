@@ -67,13 +67,11 @@ pub(super) fn check_joining_node(core: &Core, request: &wire::JoinRequest) -> Re
 impl Node {
     /// Raises the cluster version to [`CLUSTER_VERSION`] if every member, learners included,
     /// responds and supports it. Succeeds without a change if the cluster is already there.
-    /// `writes` are committed together with the raise.
     ///
     /// # Errors
     /// This node is not active, or a member is not ready.
     pub async fn raise_cluster_version(
         &self,
-        writes: Txn,
         deadline: Instant,
     ) -> Result<RaisedVersion, RaiseError> {
         let core = self
@@ -98,7 +96,7 @@ impl Node {
 
             let txn = Txn {
                 raise_cluster_version: Some(CLUSTER_VERSION),
-                ..writes
+                ..Txn::default()
             };
             self.submit(txn, deadline).await?;
             tracing::info!(
@@ -163,18 +161,21 @@ impl Node {
         accept: fn(&wire::PeerStatusResponse) -> bool,
     ) -> wire::PeerStatusResponse {
         loop {
-            let request = wire::PeerStatusRequest {
-                peer_address: self.shared.config.peer_address.clone(),
-                omit_non_voters: true,
-            };
-            if let Ok(mut client) = self.shared.peers.raft_client(id)
-                && let Ok(response) = client.status(request).await
-                && accept(response.get_ref())
-            {
-                return response.into_inner();
+            if let Some(status) = self.request_status(id).await.filter(accept) {
+                return status;
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Asks a member for its status. Returns `None` if the call fails.
+    pub(super) async fn request_status(&self, id: NodeId) -> Option<wire::PeerStatusResponse> {
+        let request = wire::PeerStatusRequest {
+            peer_address: self.shared.config.peer_address.clone(),
+            omit_non_voters: true,
+        };
+        let mut client = self.shared.peers.raft_client(id).ok()?;
+        Some(client.status(request).await.ok()?.into_inner())
     }
 
     /// Returns whether the leader's binary may support a lower cluster version than this node's.

@@ -29,7 +29,7 @@ impl Node {
     /// node authenticated the connection.
     ///
     /// # Errors
-    /// The node is unreachable or rejects the call. An older release returns UNIMPLEMENTED.
+    /// The node is unreachable or rejects the call.
     pub async fn request_init_status(
         &self,
         address: &str,

@@ -245,8 +245,7 @@ impl Node {
         };
 
         let joined = client.join(with_join_timeout(request)).await;
-        let joined = joined.map_err(|status| explain_rejection(status, role))?;
-        let joined = joined.into_inner();
+        let joined = joined.map_err(to_join_error)?.into_inner();
 
         if let Some(token) = &token
             && joined.cluster_id != token.cluster_id.as_slice()
@@ -282,6 +281,15 @@ impl Node {
             name: self.shared.config.name.clone(),
         };
 
+        // Ask before Raft starts. The leader would promote this node, and its exit could then cost the
+        // cluster its quorum.
+        self.shared.peers.set_initial_members(&members);
+        if let Err(outdated) = self.supporters(&members, joined.node_id).await {
+            return Err(JoinError::Refused(format!(
+                "{outdated}. Stop this node, and remove it with `tenure operator raft remove-peer`"
+            )));
+        }
+
         // The log has no membership yet. Persist the members, so that they are still trusted after
         // a restart.
         let dir = &self.shared.config.data_dir;
@@ -294,7 +302,6 @@ impl Node {
         )?;
         identity.save(dir).map_err(StartError::from)?;
 
-        self.shared.peers.set_initial_members(&members);
         self.start_core(identity).await?;
         Ok(())
     }
@@ -343,19 +350,6 @@ pub(super) fn with_join_timeout<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.set_timeout(JOIN_CALL_TIMEOUT);
     request
-}
-
-/// Like [`to_join_error`], but explains an earlier release's rejection of a non-voter.
-fn explain_rejection(status: Status, role: Role) -> JoinError {
-    if role.is_non_voter() && status.message().contains("peer protocol version") {
-        JoinError::Refused(
-            "a member runs a release without non-voters: upgrade every node, then run `tenure \
-             operator cluster-version raise`"
-                .to_owned(),
-        )
-    } else {
-        to_join_error(status)
-    }
 }
 
 fn to_join_error(status: Status) -> JoinError {

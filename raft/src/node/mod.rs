@@ -28,6 +28,7 @@ mod lifecycle;
 mod lost_history;
 mod member_health;
 mod membership;
+mod minimum_version;
 mod names;
 mod peer;
 mod polling;
@@ -78,6 +79,7 @@ pub use self::{
     leadership_transfer::TransferLeadershipError,
     lifecycle::Lifecycle,
     member_health::Impairments,
+    minimum_version::{MinimumVersionError, OutdatedMember},
     quorum::{QUORUM_SILENCE_MAX, Quorum},
     restore::{Restore, RestoreError, VerifiedBackup},
     roles::ChangeMemberError,

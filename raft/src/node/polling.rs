@@ -17,7 +17,7 @@ use crate::{
 /// Interval between peer status polls.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout of a peer status request.
-const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn poll_ticks() -> Interval {
     let mut ticks = interval(POLL_INTERVAL);
@@ -70,7 +70,7 @@ impl Node {
         let has_quorum_leader = self.leads_quorum()
             || responses
                 .iter()
-                .any(|response| response.as_ref().is_ok_and(|peer| peer.leads == Some(true)));
+                .any(|response| response.as_ref().is_ok_and(|peer| peer.leads));
         if has_quorum_leader {
             reports.clear();
         }
@@ -141,7 +141,7 @@ impl Node {
             version: response.version,
             supported_cluster_version: response.supported_cluster_version,
             disk_free: response.disk_free_bytes,
-            leads: response.leads,
+            leads: response.leads.unwrap_or_default(),
             peer_address: response.peer_address,
             api_address: response.api_address,
             snapshot_schedules: response.snapshot_schedules,

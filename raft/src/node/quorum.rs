@@ -97,6 +97,7 @@ impl Node {
     pub fn can_serve_reads(&self) -> bool {
         self.quorum() == Quorum::Held
             && (self.has_caught_up() || self.is_active() || self.is_frozen())
+            && !self.is_below_minimum_version()
             && !self.is_disk_stalled()
             && !self.is_withdrawn()
             && !self.core().is_some_and(|core| core.state.is_unusable())
@@ -142,10 +143,7 @@ impl Node {
             // This node's own requests do not show that the leader can reach it.
             let silence = self.shared.peers.progress().leader_silence(leader)?;
             let sample = self.recent_sample(core, leader);
-            // Older releases do not report `leads`; assume that such a leader has a quorum.
-            let polled_at = sample
-                .filter(|peer| peer.leads.unwrap_or(true))
-                .map(|peer| peer.at);
+            let polled_at = sample.filter(|peer| peer.leads).map(|peer| peer.at);
             let confirmed_at = polled_at.max(self.shared.quorum.evidence().read_confirmed_at)?;
             return Some(confirmed_at.min(now.saturating_sub(silence)));
         }

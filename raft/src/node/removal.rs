@@ -13,7 +13,7 @@ use tokio::{sync::OnceCell, time::timeout};
 use tonic::Status;
 
 use super::{Core, Lifecycle, Node};
-use crate::{limits::REMOVAL_CLUSTER_VERSION, peer_server::reports_removal, removal};
+use crate::{peer_server::reports_removal, removal};
 
 /// How long a leader must keep reporting this node's removal before the node accepts it. One report
 /// is not enough, because a node that has just joined may not be known yet.
@@ -55,7 +55,7 @@ impl Node {
     /// Identifies the membership if it is committed and lacks this key.
     pub(super) fn describe_removal(&self, public_key: &[u8]) -> Option<CommittedRemoval> {
         let core = self.core()?;
-        if core.state.cluster_version() < REMOVAL_CLUSTER_VERSION {
+        if self.is_below_minimum_version() {
             return None;
         }
 

@@ -12,10 +12,7 @@ use tenure_platform::reached;
 use tokio::sync::MutexGuard;
 
 use super::{Core, Node};
-use crate::{
-    limits::NON_VOTER_CLUSTER_VERSION,
-    types::{Member, Membership, NodeId, Role, StoredMembership},
-};
+use crate::types::{Member, Membership, NodeId, Role, StoredMembership};
 
 /// How long a promotion waits for the member to store the entries that existed when it began.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -47,25 +44,9 @@ pub enum ChangeMemberError {
         "two members have this name, because the node has rejoined: remove the older one first"
     )]
     NameInUse,
-    /// The cluster version, given here, does not allow non-voters.
-    #[error(
-        "non-voters require cluster version {NON_VOTER_CLUSTER_VERSION}, but the cluster is at version {0}: upgrade every node, then run `tenure operator cluster-version raise`"
-    )]
-    VersionTooLow(u32),
     /// The change failed.
     #[error("{0}")]
     Failed(String),
-}
-
-impl Core {
-    /// Fails if the cluster version does not allow this role.
-    pub(super) fn check_role_is_supported(&self, role: Role) -> Result<(), ChangeMemberError> {
-        let version = self.state.cluster_version();
-        if role.is_non_voter() && version < NON_VOTER_CLUSTER_VERSION {
-            return Err(ChangeMemberError::VersionTooLow(version));
-        }
-        Ok(())
-    }
 }
 
 impl Node {
@@ -84,7 +65,6 @@ impl Node {
     /// See [`ChangeMemberError`].
     pub async fn set_role(&self, id: NodeId, role: Role) -> Result<(), ChangeMemberError> {
         let (core, _guard, stored) = self.begin_change().await?;
-        core.check_role_is_supported(role)?;
 
         let membership = stored.membership();
         let member = membership.get_node(&id).ok_or(ChangeMemberError::Unknown)?;

@@ -26,8 +26,8 @@ pub(crate) struct PeerSample {
     /// Its advertised peer address, or empty if not reported.
     pub peer_address: String,
     pub api_address: String,
-    /// Whether it is a leader with a quorum, if reported.
-    pub leads: Option<bool>,
+    /// Whether it is a leader with a quorum.
+    pub leads: bool,
     /// Whether an fsync of its log is overdue.
     pub disk_stalled: bool,
     /// Whether it accepts no more entries until it has applied its committed ones.

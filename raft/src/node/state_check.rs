@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::{Core, Node, polling::POLL_INTERVAL};
 use crate::{
     batch::SubmitError,
-    limits::{CHECK_APPLY_STALL_MS, CHECK_SILENCE_MS, CHECK_STALL_MS, STATE_CHECK_CLUSTER_VERSION},
+    limits::{CHECK_APPLY_STALL_MS, CHECK_SILENCE_MS, CHECK_STALL_MS},
     state_check::{
         CheckSettings, Verdict,
         hash::ALGORITHM,
@@ -129,7 +129,7 @@ impl Node {
     }
 
     /// Starts a check, or joins the running one unless a member has skipped that. Returns the lowest ID
-    /// that its result can have. The cluster must be at [`STATE_CHECK_CLUSTER_VERSION`].
+    /// that its result can have.
     ///
     /// # Errors
     /// This node is not active, or the commit failed.
@@ -165,7 +165,7 @@ impl Node {
         loop {
             sleep(POLL_INTERVAL).await;
 
-            if !self.is_active() || core.state.cluster_version() < STATE_CHECK_CLUSTER_VERSION {
+            if !self.is_active() {
                 timers = Timers::default();
             } else if let Err(error) = self.advance_state_check(core, &mut timers).await {
                 tracing::info!(%error, "failed to commit a step of the state check; retrying");

@@ -84,7 +84,7 @@ impl Node {
         let mut check_at = Instant::now() + lease;
         while check_at < deadline {
             sleep_until(check_at).await;
-            if !self.is_active() {
+            if !self.is_sequencing() {
                 return false;
             }
             check_at = Instant::now() + lease / 4;
@@ -117,6 +117,10 @@ impl<'a> Writer<'a> {
         visibility: Visibility,
         deadline: Instant,
     ) -> Result<Sequenced<'a>, Rejection> {
+        if txn.raise_cluster_version.is_none() && self.node.is_below_minimum_version() {
+            return Err(SubmitError::NotActive.into());
+        }
+
         let sequenced = self.active.sequencer.sequence(Proposal {
             txn,
             basis,

@@ -28,8 +28,7 @@ use crate::{
 
 /// Set on a rejection when the leader knows that the caller has been removed.
 const REMOVED_HEADER: &str = "x-tenure-removed";
-/// Set by any member whose committed membership lacks the caller. Release 0.6.0 sets it only on the
-/// leader.
+/// Set by any member whose committed membership lacks the caller.
 const COMMITTED_REMOVAL_HEADER: &str = "x-tenure-committed-removal-bin";
 /// Set on the rejection of a member that a recovery removed, once a fence is requested.
 const FENCE_HEADER: &str = "x-tenure-fence-bin";

@@ -20,8 +20,7 @@ use crate::{raft_state, types::TypeConfig};
 /// Marks an append stream as carrying heartbeats. Their responses do not prove durability, and
 /// their `prev_log_id` is the last entry that the follower acknowledged.
 ///
-/// On a response, it permits further heartbeats on the stream. Earlier releases do not send it: they
-/// check their disk only when a stream opens.
+/// The response repeats it, because a leader of 0.7.0 or 0.8.0 otherwise opens a stream for each one.
 pub(crate) const HEARTBEAT_HEADER: &str = "x-tenure-heartbeat";
 
 /// Passes a heartbeat to openraft, and returns once the leader's lease is renewed or rejected.

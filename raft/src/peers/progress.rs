@@ -70,7 +70,7 @@ pub(crate) struct Progress {
 
 #[derive(Default)]
 struct Follower {
-    /// The follower's last report; `None` before the first one, or if it runs an earlier release.
+    /// The follower's last report; `None` before the first one.
     state: Option<FollowerState>,
     /// When its count of received bytes last changed.
     received_at: Option<Instant>,
@@ -325,7 +325,6 @@ mod tests {
         assert_eq!(shortest(), None);
         progress.record_state(3, Some(state_with_lease(200)));
         assert_eq!(shortest(), Some(Duration::from_millis(200)));
-        // The voter was rolled back to an earlier release.
         progress.record_state(3, None);
         assert_eq!(shortest(), None);
     }

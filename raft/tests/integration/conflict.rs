@@ -49,6 +49,10 @@ async fn active_node(dir: &Path) -> Node {
         assert!(Clock::now() < deadline, "not active in time");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+    let raised = node
+        .raise_to_minimum(Default::default(), deadline.into())
+        .await;
+    raised.expect("the minimum cluster version");
     node
 }
 

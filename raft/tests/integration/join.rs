@@ -181,7 +181,7 @@ async fn start_leader(dir: &Path) -> (Node, String) {
 
     let deadline = Instant::now() + time_limit(TIMEOUT);
     leader
-        .raise_cluster_version(Default::default(), deadline)
+        .raise_to_minimum(Default::default(), deadline)
         .await
         .unwrap();
 

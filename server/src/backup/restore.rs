@@ -3,7 +3,7 @@
 //! current state. A standby forwards the stream. Nothing changes before the final log entry, even if
 //! the caller disconnects, the file is truncated or leadership is lost.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{pin::Pin, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
@@ -11,7 +11,7 @@ use tenure_core::{
     cluster_version::RAISE_COMMAND,
     event,
     restore::{needs_exact, record_origin},
-    state::{ExpirationHolds, RestoreMarks, StoredRootKey, StoredRootKeys, Txn, View},
+    state::{ExpirationHolds, RestoreMarks, StoredRootKey, StoredRootKeys, Txn},
     types::UnixMillis,
 };
 use tenure_edge::listen::Applied;
@@ -57,8 +57,8 @@ pub async fn restore(
 ) -> Result<v1::RestoreSnapshotResponse, Status> {
     pipeline.state.check_not_frozen()?;
 
-    let sealed = pipeline.state.keys.is_sealed();
-    if !sealed && !context.forwarded && !pipeline.state.node.is_active() {
+    let is_serving = pipeline.state.check_serving().is_ok();
+    if is_serving && !context.forwarded && !pipeline.state.node.is_active() {
         if context.options.no_forwarding {
             return Err(Error::forwarding_disabled().into());
         }
@@ -128,7 +128,7 @@ async fn restore_unaudited(
     let live = StateView(node.view().map_err(Error::from)?);
     let snapshot = StagedSnapshot::new(&verified, live.0.cluster_version());
     let cluster_id = <[u8; 16]>::try_from(summary.cluster_id.as_ref()).ok();
-    let mut txn = activation_txn(pipeline, &keys.current, &summary, wrapped_key.as_ref())?;
+    let mut txn = activation_txn(pipeline, &summary, wrapped_key.as_ref())?;
     if let Some(cluster_id) = cluster_id {
         record_origin(&mut txn, cluster_id, &snapshot, &live).map_err(Error::from)?;
     }
@@ -247,7 +247,6 @@ async fn stage(
 
 /// The keys of the cluster and of a snapshot that may be restored.
 struct RestoreKeys {
-    current: Arc<Unsealed>,
     /// `None` if this node cannot decrypt the snapshot's keyring.
     snapshot: Option<Unsealed>,
     has_same_recovery_unseal: bool,
@@ -284,7 +283,6 @@ fn check_keys(
     }
 
     Ok(RestoreKeys {
-        current,
         snapshot: snapshot_keys,
         has_same_recovery_unseal,
     })
@@ -293,7 +291,6 @@ fn check_keys(
 /// Returns the writes that are applied on top of the snapshot when it is activated.
 fn activation_txn(
     pipeline: &Pipeline,
-    current: &Unsealed,
     summary: &Summary,
     wrapped_key: Option<&StoredRootKey>,
 ) -> Result<Txn, Error> {
@@ -306,11 +303,7 @@ fn activation_txn(
     // they have reached.
     txn.insert_plain::<RestoreMarks>(&(), &())?;
 
-    {
-        let state = StateView(pipeline.state.node.view()?);
-        let view = View::root(&state, &current.barrier);
-        event::resume_recording(&view, &mut txn, summary.cluster_version);
-    }
+    event::resume_recording(&mut txn, summary.cluster_version);
 
     if let Some(wrapped_key) = wrapped_key {
         txn.insert_plain::<StoredRootKeys>(&(), wrapped_key)?;

@@ -170,7 +170,6 @@ impl From<SealError> for Error {
                 (Code::FailedPrecondition, "RECOVERY_UNSEAL_DISABLED")
             }
             SealError::NoBackup => (Code::NotFound, "NO_BACKUP"),
-            SealError::Version(_) => (Code::FailedPrecondition, VersionTooLow::REASON),
             SealError::Rotation(_) => return Self::invalid_argument(error.to_string()),
             SealError::Missing(_)
             | SealError::Read(_)

@@ -7,6 +7,7 @@ mod convert;
 use std::{sync::Arc, time::Duration};
 
 use tenure_core::{
+    cluster_version::{ClusterVersion, RAISE_COMMAND},
     token::Denial,
     types::{Accessor, TokenId, limits::DENIAL_PART_BYTES_MAX},
 };
@@ -173,6 +174,17 @@ impl Error {
     pub fn withdrawn() -> Self {
         let message = "this node does not serve requests, because its copy of the data is damaged or \
                        has diverged; use another node";
+        Self::new(Code::Unavailable, reason::NO_ACTIVE_NODE, message)
+    }
+
+    /// This node waits for its data to be raised. Clients fail over on this reason.
+    pub fn below_minimum_version() -> Self {
+        let message = format!(
+            "this node does not serve requests until the cluster version is raised to {}. An \
+             unsealed leader of this release does that by itself. If the active node runs an earlier \
+             release, run `{RAISE_COMMAND}` against that node",
+            ClusterVersion::MINIMUM
+        );
         Self::new(Code::Unavailable, reason::NO_ACTIVE_NODE, message)
     }
 

@@ -8,6 +8,7 @@ use tenure_raft::node::Node;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use super::minimum_version;
 use crate::state::Keys;
 
 /// The delay before retrying a failed activation.
@@ -25,7 +26,7 @@ pub async fn run(
     loop {
         let current = *leadership.borrow_and_update();
         if current.is_leader && !keys.is_sealed() {
-            match node.activate().await {
+            match activate(&node, &keys).await {
                 Ok(()) => {
                     tracing::info!(term = current.term, "this node is active");
                     pause_point("node activated").await;
@@ -58,4 +59,14 @@ pub async fn run(
             () = stop.cancelled() => return,
         }
     }
+}
+
+/// Returns the reason if the leader did not become active.
+async fn activate(node: &Node, keys: &Keys) -> Result<(), String> {
+    node.activate().await.map_err(|error| error.to_string())?;
+
+    // Fetch the keys only now, because the end of the log may have changed them.
+    let keys = keys.get().ok_or("this node is sealed")?;
+    let raised = minimum_version::raise(node, &keys).await;
+    raised.map_err(|error| error.message.to_string())
 }

@@ -4,6 +4,7 @@
 pub mod fencing;
 pub mod health;
 pub mod leadership;
+pub mod minimum_version;
 mod observe;
 mod readiness;
 pub mod registration;

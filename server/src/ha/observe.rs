@@ -8,6 +8,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::readiness::Readiness;
 use crate::{
+    error::Error,
     expiration::expiration_hold,
     instance::Instance,
     limits::{
@@ -19,6 +20,8 @@ use crate::{
 
 /// The interval at which health and metrics are updated.
 pub const MONITOR_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a leader may take to raise old data, before the wait is reported as a problem.
+const RAISE_GRACE: Duration = Duration::from_secs(3);
 
 /// This node has not heard from a leader that has a quorum.
 const NO_QUORUM: &str = "no_quorum";
@@ -26,6 +29,8 @@ const NO_QUORUM: &str = "no_quorum";
 const REMOVED: &str = "removed_from_cluster";
 /// The data directory's disk is low on space.
 const DISK_NEARLY_FULL: &str = "disk_nearly_full";
+/// This node serves nothing until the cluster has the minimum version.
+const BELOW_MINIMUM_VERSION: &str = "cluster_version_too_low";
 /// An fsync of the Raft log is overdue.
 const DISK_STALLED: &str = "disk_stalled";
 /// This standby is too far behind to serve reads.
@@ -42,6 +47,7 @@ pub async fn monitor_node(instance: Arc<Instance>, mut readiness: Readiness) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
     let mut quorum_last_seen = Instant::now();
+    let mut raise_due = Instant::now() + RAISE_GRACE;
     let mut audit_watchdog = AuditWatchdog::default();
     loop {
         ticks.tick().await;
@@ -59,6 +65,13 @@ pub async fn monitor_node(instance: Arc<Instance>, mut readiness: Readiness) {
         }
         let is_lost = quorum == Quorum::Lost && quorum_last_seen.elapsed() >= QUORUM_SILENCE_MAX;
         report_quorum(&instance.problems, node, is_lost);
+
+        // A node without a quorum has another problem, and may only be behind.
+        if !(unsealed && quorum == Quorum::Held && node.is_below_minimum_version()) {
+            raise_due = Instant::now() + RAISE_GRACE;
+        }
+        report_minimum_version(&instance.problems, Instant::now() >= raise_due);
+
         report_disk_space(&instance.problems, node.disk());
         report_replication(&instance.problems, node);
 
@@ -137,6 +150,17 @@ fn report_quorum(problems: &Problems, node: &Node, is_lost: bool) {
             "this node was permanently removed from the cluster. To add it again, move its \
              data directory aside and join it as a new node",
         );
+    }
+}
+
+fn report_minimum_version(problems: &Problems, is_overdue: bool) {
+    if is_overdue {
+        problems.set(
+            BELOW_MINIMUM_VERSION,
+            Error::below_minimum_version().message,
+        );
+    } else {
+        problems.clear(BELOW_MINIMUM_VERSION);
     }
 }
 

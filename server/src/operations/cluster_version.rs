@@ -1,14 +1,13 @@
 //! `ClusterService.RaiseClusterVersion`.
 
-use tenure_core::{event, state::View, token::Administer};
+use tenure_core::token::Administer;
 use tenure_proto::v1;
-use tenure_raft::{node::RaiseError, txn::Txn};
+use tenure_raft::node::RaiseError;
 use tonic::Code;
 
 use crate::{
     error::Error,
     pipeline::{Access, Call, Effect, EffectContext},
-    state::{State, StateView, transaction},
 };
 
 impl Call for v1::RaiseClusterVersionRequest {
@@ -23,11 +22,9 @@ impl Call for v1::RaiseClusterVersionRequest {
         Some(Box::pin(async move {
             let node = context.instance.state.node.clone();
             let deadline = context.requester.deadline;
-            let writes = raise_writes(&context.instance.state)?;
 
             // A separate task keeps joins blocked until the commit even if the caller disconnects.
-            let task =
-                tokio::spawn(async move { node.raise_cluster_version(writes, deadline).await });
+            let task = tokio::spawn(async move { node.raise_cluster_version(deadline).await });
 
             let interrupted = |_| Error::internal("raising the cluster version was interrupted");
             match task.await.map_err(interrupted)? {
@@ -45,15 +42,6 @@ impl Call for v1::RaiseClusterVersionRequest {
             }
         }))
     }
-}
-
-/// Returns the writes that commit together with the raise.
-fn raise_writes(state: &State) -> Result<Txn, Error> {
-    let pinned = StateView(state.node.view()?);
-    let keys = state.keys.get().ok_or_else(Error::sealed)?;
-    let view = View::root(&pinned, &keys.barrier);
-    let txn = event::start_recording(&view);
-    Ok(transaction(view.into_reads(), txn, &keys.barrier)?)
 }
 
 fn unconfirmed_warning(name: impl AsRef<str>) -> String {

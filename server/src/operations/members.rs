@@ -1,6 +1,6 @@
 //! The `ClusterService` calls that remove, promote and demote a member.
 
-use tenure_core::{cluster_version::VersionTooLow, token::Administer};
+use tenure_core::token::Administer;
 use tenure_edge::listen::Applied;
 use tenure_proto::v1;
 use tenure_raft::{
@@ -97,9 +97,6 @@ fn to_api_error(error: &ChangeMemberError, change: Change) -> Error {
         (ChangeMemberError::NotLeader, _) => return Error::no_active_node(),
         (ChangeMemberError::Leader, _) => (Code::FailedPrecondition, "LEADER"),
         (ChangeMemberError::Unknown, _) => (Code::NotFound, "NO_SUCH_MEMBER"),
-        (ChangeMemberError::VersionTooLow(_), _) => {
-            (Code::FailedPrecondition, VersionTooLow::REASON)
-        }
         (_, Change::Remove) => (Code::FailedPrecondition, "NOT_REMOVED"),
         (_, Change::SetRole(_)) => (Code::FailedPrecondition, "ROLE_NOT_CHANGED"),
     };

@@ -24,8 +24,8 @@ impl Served for v1::CheckNamespaceSupportRequest {
         MethodHandler::Probe(|pipeline, request| {
             Box::pin(async move {
                 let message: Self = decode_request(request.get_ref().clone())?;
-                let response = pipeline.check_namespace_support(request.map(|_| message));
-                response.await.map(CallResponse::new)
+                let response = pipeline.check_namespace_support(&request.map(|_| message));
+                response.map(CallResponse::new)
             })
         })
     }

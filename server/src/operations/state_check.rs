@@ -1,11 +1,6 @@
 //! `ClusterService.StartStateCheck` and `GetStateCheck`.
 
-use tenure_core::{
-    cluster_version,
-    request_error::RequestError,
-    token::{Administer, Permit},
-    types::{ClusterVersion, UnixMillis},
-};
+use tenure_core::{token::Administer, types::UnixMillis};
 use tenure_proto::{
     internal::{CheckOutcome, MemberCheck, StateCheckResult},
     v1,
@@ -15,7 +10,7 @@ use tenure_raft::state_check::Verdict;
 use super::convert::timestamp;
 use crate::{
     error::Error,
-    pipeline::{Access, Call, Effect, EffectContext, Planned, Scope},
+    pipeline::{Access, Call, Effect, EffectContext},
 };
 
 impl Call for v1::StartStateCheckRequest {
@@ -24,17 +19,6 @@ impl Call for v1::StartStateCheckRequest {
 
     fn action(&self) -> Result<Administer, Error> {
         Ok(Administer::StartStateCheck)
-    }
-
-    fn plan(
-        &self,
-        permit: &Permit<'_, Administer>,
-        _scope: &Scope<'_>,
-    ) -> Result<Planned<Self::Answer>, Error> {
-        cluster_version::require(permit.context().view, ClusterVersion::V9, "a state check")
-            .map_err(RequestError::from)?;
-
-        Ok(Planned::read_only(Self::Answer::default()))
     }
 
     fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {

@@ -134,7 +134,7 @@ impl Pipeline {
         options: CallOptions,
     ) -> Result<Response<CallResponse>, Status> {
         // A sealed node reports that it is sealed, even if the token is malformed.
-        self.state.check_unsealed()?;
+        self.state.check_serving()?;
         let rate_limits = self.check_rate_limit(&request, &**request.get_ref())?;
         self.mark_authenticated(&request);
         let context = Context::from_request(&request, options)?;
@@ -190,7 +190,7 @@ impl Pipeline {
     /// # Errors
     /// The error to return to the caller.
     pub async fn execute(&self, call: &dyn AnyCall, context: &Context) -> Result<Execution, Error> {
-        self.state.check_unsealed()?;
+        self.state.check_serving()?;
         let kind = call.kind();
         if self.forwards_while_withdrawn(kind)? {
             return Ok(Execution::Forward);

@@ -21,7 +21,7 @@ use super::{
     AnyCall, CallKind, CallParameters, CallResponse, Context, Pipeline, Scope,
     UnauthenticatedScope, decide::identify_caller, namespace::Selection,
 };
-use crate::{error::Error, reason};
+use crate::error::Error;
 
 /// How long the standby waits for a current state before it falls back to its local state.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,10 +33,8 @@ impl Pipeline {
     /// Evaluates the call as a dry run, committing nothing, if the leader runs an older release.
     ///
     /// # Errors
-    /// The call needs a higher cluster version, or is an engine-specific gRPC call on the wrong
-    /// type of mount, which an older release does not check, or is denied in a namespace, or is a
-    /// revocation, an unlock or a check-and-set that only this release rejects. Every other outcome
-    /// is left to the active node.
+    /// The call needs a higher cluster version, or is a revocation, an unlock or a check-and-set that
+    /// only this release rejects. Every other outcome is left to the active node.
     pub(super) async fn check_for_older_leader(
         &self,
         call: &dyn AnyCall,
@@ -45,15 +43,12 @@ impl Pipeline {
         if !self.state.node.leader_runs_older_release() {
             return Ok(());
         }
-        if names_a_recovery(call) || self.would_revoke_others(call, context).await {
+        if self.would_revoke_others(call, context).await {
             return Err(unsupported_by_leader());
         }
 
         match self.plan_and_discard(call, context).await {
             Err(error) if error.reason == VersionTooLow::REASON => Err(error),
-            Err(error) if error.reason == reason::WRONG_MOUNT_TYPE => Err(error),
-            // The leader may be too old for namespaces, and would then reject the message's format.
-            Err(error) if !context.requested_namespace.is_root() && is_denial(&error) => Err(error),
             Err(error) if is_false_revocation(call, &error) => Err(error),
             Err(error) if is_false_unlock(call, &error) => Err(error),
             Err(error) if error.message == kv::REPLACED_ERROR.message => Err(error),
@@ -176,13 +171,6 @@ fn check_method_is_known(status: &Status) -> Result<(), Error> {
         return Ok(());
     }
     Err(unsupported_by_leader())
-}
-
-/// A recovery ID needs no cluster version, but an older release would act on other recoveries.
-fn names_a_recovery(call: &dyn AnyCall) -> bool {
-    call.kind().method == v1::FenceRequest::METHOD
-        && v1::FenceRequest::decode(call.encode().as_slice())
-            .is_ok_and(|request| request.recovery_id.is_some())
 }
 
 fn unsupported_by_leader() -> Error {

@@ -35,7 +35,7 @@ impl Pipeline {
         parameters: &dyn RequestParameters,
         check: impl FnMut(&Scope<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.state.check_unsealed()?;
+        self.state.check_serving()?;
         self.check_confirmed(context, parameters, context.deadline, check)
             .await?
     }
@@ -52,7 +52,7 @@ impl Pipeline {
         parameters: &dyn RequestParameters,
         mut check: impl FnMut(&Scope<'_>, bool) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.state.check_unsealed()?;
+        self.state.check_serving()?;
         let deadline = Instant::now() + Duration::from_millis(STREAM_LEADERLESS_MS_MAX);
         if let Ok(local) = self.state.pin_local(deadline).await
             && let Ok(value) =

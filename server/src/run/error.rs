@@ -1,7 +1,7 @@
 //! Errors from starting or running the server.
 
 use tenure_edge::{config::ConfigError, listen::ListenError};
-use tenure_raft::node::StartError;
+use tenure_raft::node::{OutdatedMember, StartError};
 
 /// The reason the server failed to start, or stopped.
 #[derive(Debug, thiserror::Error)]
@@ -18,6 +18,9 @@ pub enum RunError {
     /// The store failed to start.
     #[error(transparent)]
     Store(#[from] StartError),
+    /// A member runs a release that is too old for a rolling upgrade.
+    #[error(transparent)]
+    Outdated(#[from] OutdatedMember),
     /// A listener failed to start.
     #[error(transparent)]
     Listen(#[from] ListenError),

@@ -1,6 +1,6 @@
 //! The main wait loop, which handles signals and an unexpected stop of the store.
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use tenure_edge::{
     signals::{Signal, Signals},
@@ -71,15 +71,24 @@ impl Listening {
                 let result = until_stopped(signals, node, &mut reload).await;
                 (result, reload.listeners)
             }
-            Self::Token(token) => match token.run_until_cancelled(node.stopped()).await {
-                Some(()) => (Err(RunError::Stopped), listeners),
+            Self::Token(token) => match token.run_until_cancelled(failure(node)).await {
+                Some(error) => (Err(error), listeners),
                 None => (Ok(()), listeners),
             },
         }
     }
 }
 
-/// Waits for a stop signal or for the store to stop. SIGHUP reloads the configuration and
+/// Resolves when the node cannot go on.
+async fn failure(node: &Node) -> RunError {
+    tokio::select! {
+        biased;
+        () = node.stopped() => RunError::Stopped,
+        outdated = node.outdated_member() => outdated.into(),
+    }
+}
+
+/// Waits for a stop signal or for a failure. SIGHUP reloads the configuration and
 /// certificates.
 async fn until_stopped(
     mut signals: Signals,
@@ -89,9 +98,10 @@ async fn until_stopped(
     // Report readiness to systemd even while sealed, because a node must be running before it can
     // be unsealed.
     systemd::notify_ready();
+    let mut failure = pin!(failure(node));
     let result = loop {
         tokio::select! {
-            () = node.stopped() => break Err(RunError::Stopped),
+            error = &mut failure => break Err(error),
             signal = signals.next() => match signal {
                 Signal::Stop => break Ok(()),
                 Signal::Reload => {

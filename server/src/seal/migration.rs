@@ -13,7 +13,7 @@ use std::{
 
 use tenure_core::{
     barrier::{RootKey, shamir::Share},
-    seal::{NewSeal, ShareQuorum, check_can_migrate, check_can_migrate_to, migrate},
+    seal::{NewSeal, ShareQuorum, migrate},
     state::{SealConfig, View},
     types::UnixMillis,
 };
@@ -130,10 +130,6 @@ impl Sealer {
                 .ok_or_else(Error::not_initialized)?;
             let state = StateView(self.node.view()?);
             let view = View::root(&state, &keys.barrier);
-            check_can_migrate(&view)?;
-            if let Some(provider) = &self.seals.provider {
-                check_can_migrate_to(&view, provider.kind())?;
-            }
             ShareQuorum::verify(&view, shares)?
         };
 

@@ -19,7 +19,7 @@ use tokio::{
     sync::Mutex,
     time::{Instant, sleep_until},
 };
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{
     Sealer,
@@ -198,12 +198,11 @@ impl Sealer {
 
         let mut reached = BTreeMap::new();
         for (address, result) in addresses.iter().zip(join_all(requests).await) {
-            let (response, peer_key) = result.map_err(|status| match status.code() {
-                Code::Unimplemented => format!("peer {address} runs an older release"),
-                _ => format!(
+            let (response, peer_key) = result.map_err(|status| {
+                format!(
                     "peer {address} did not confirm that it is uninitialized: {}",
                     status.message()
-                ),
+                )
             })?;
 
             challenge

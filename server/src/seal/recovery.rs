@@ -2,7 +2,8 @@
 //! seal in this node's configuration.
 //!
 //! **Invariant:** the node stays sealed until the migration is committed. The recovered keys exist
-//! only inside the request that brought the last share, and are used for that one transaction.
+//! only inside the request that brought the last share. They are used for that one transaction,
+//! and for the raise that old data needs first.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -26,7 +27,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    ha::fencing,
+    ha::{fencing, minimum_version},
     random::SystemRandom,
     state::{StateView, transaction},
 };
@@ -179,10 +180,12 @@ impl Sealer {
         }
         fail::fail_point!("seal_recovery::elected", |_| std::process::abort());
 
+        // The leader has applied the whole log, which may have replaced the shares or disabled
+        // recovery unseal, so verify them again.
+        let keys = self.recover_keys(recovery_key)?;
+        minimum_version::raise(&self.node, &keys).await?;
+
         let txn = {
-            // The leader has applied the whole log, which may have replaced the shares or disabled
-            // recovery unseal, so verify them again.
-            let keys = self.recover_keys(recovery_key)?;
             let state = StateView(self.node.view()?);
             let view = View::root(&state, &keys.barrier);
             let quorum = ShareQuorum::verify(&view, shares)?;

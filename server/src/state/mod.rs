@@ -129,12 +129,15 @@ impl Pinned {
 }
 
 impl State {
-    /// Fails unless the node is unsealed.
+    /// Fails unless the node is unsealed, and its data has the minimum cluster version.
     ///
     /// # Errors
-    /// The node is sealed or not initialized.
-    pub fn check_unsealed(&self) -> Result<(), Error> {
+    /// The node is sealed, not initialized, or waiting for the raise.
+    pub fn check_serving(&self) -> Result<(), Error> {
         match (self.keys.is_sealed(), self.node.is_initialized()) {
+            (false, _) if self.node.is_below_minimum_version() => {
+                Err(Error::below_minimum_version())
+            }
             (false, _) => Ok(()),
             (true, true) => Err(Error::sealed()),
             (true, false) => Err(Error::not_initialized()),

@@ -24,6 +24,8 @@ use crate::{error::Error, random::SystemRandom};
 
 // `core` and `raft` do not depend on each other, so each declares the version it supports.
 const _: () = assert!(ClusterVersion::CURRENT.get() == tenure_raft::limits::CLUSTER_VERSION);
+const _: () =
+    assert!(ClusterVersion::MINIMUM.get() == tenure_raft::limits::MINIMUM_CLUSTER_VERSION);
 
 /// A view of the replicated store, for `core`.
 pub struct StateView(pub View);

@@ -116,7 +116,7 @@ impl Streams {
 
     /// Fails if this node is sealed or is shedding load.
     fn check_serving(&self, pipeline: &Pipeline) -> Result<(), Error> {
-        pipeline.state.check_unsealed()?;
+        pipeline.state.check_serving()?;
         if pipeline.state.node.is_withdrawn() {
             return Err(Error::withdrawn());
         }

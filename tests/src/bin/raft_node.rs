@@ -240,12 +240,21 @@ async fn activate_when_leader(service: Arc<Service>) {
         if current.is_leader
             && service.unsealed.load(Ordering::Acquire)
             && !node.is_active()
-            && let Err(error) = node.activate().await
+            && let Err(error) = activate(node).await
         {
             tracing::info!(%error, "not activated");
         }
         let _ = tokio::time::timeout(Duration::from_millis(50), leadership.changed()).await;
     }
+}
+
+async fn activate(node: &Node) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    node.activate().await?;
+    if node.is_below_minimum_version() {
+        let deadline = Instant::now() + CALL_TIMEOUT;
+        node.raise_to_minimum(Default::default(), deadline).await?;
+    }
+    Ok(())
 }
 
 async fn serve(service: Arc<Service>, stream: TcpStream) {

@@ -16,8 +16,8 @@ use crate::{
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Starts an active single-node cluster.
-async fn single_node(dir: &std::path::Path) -> Node {
+/// Starts and activates a single node, whose empty state is below the minimum cluster version.
+async fn activated_node(dir: &std::path::Path) -> Node {
     let config = NodeConfig {
         data_dir: dir.to_owned(),
         name: "alone".to_owned(),
@@ -45,6 +45,15 @@ async fn single_node(dir: &std::path::Path) -> Node {
     node
 }
 
+/// Starts an active single-node cluster.
+async fn single_node(dir: &std::path::Path) -> Node {
+    let node = activated_node(dir).await;
+    let deadline = Instant::now() + time_limit(TIMEOUT);
+    let raised = node.raise_to_minimum(Default::default(), deadline).await;
+    raised.unwrap();
+    node
+}
+
 /// Sends a join request and returns the allocated ID.
 async fn join(node: &Node, name: &str, key: &'static str, secret: &[u8]) -> Result<u64, Code> {
     let joined = node.admit(key.into(), None, request(name, secret)).await;
@@ -63,13 +72,12 @@ fn request(name: &str, secret: &[u8]) -> wire::JoinRequest {
         proof: Some(Proof::JoinToken(Bytes::copy_from_slice(secret))),
         forwarded_public_key: Bytes::new(),
         previous_node_id: None,
-        // As in a release without cluster versions.
-        supported_cluster_version: 0,
+        supported_cluster_version: crate::limits::MINIMUM_CLUSTER_VERSION,
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn non_voters_need_the_cluster_version() {
+async fn a_non_voter_keeps_its_role_until_it_has_caught_up() {
     let dir = tempfile::tempdir().unwrap();
     let node = single_node(dir.path()).await;
     let deadline = Instant::now() + time_limit(TIMEOUT);
@@ -82,23 +90,6 @@ async fn non_voters_need_the_cluster_version() {
         ..request("replica", secret.as_slice())
     };
     let join = |request| node.admit("a".into(), None, request);
-    let rejected = join(request.clone()).await.unwrap_err();
-    assert!(
-        rejected.message().contains("cluster version 6"),
-        "{rejected}"
-    );
-    let demoted = node.set_role(1, Role::NonVoter).await;
-    assert!(matches!(demoted, Err(ChangeMemberError::VersionTooLow(1))));
-
-    let raised = node.raise_cluster_version(Default::default(), deadline);
-    raised.await.unwrap();
-    // A member that runs an earlier release drops the role when it forwards the request.
-    let without_role = wire::JoinRequest {
-        non_voter: false,
-        ..request.clone()
-    };
-    let rejected = join(without_role).await.unwrap_err();
-    assert_eq!(rejected.code(), Code::FailedPrecondition);
     assert_eq!(join(request.clone()).await.unwrap().node_id, 2);
     assert!(node.status().unwrap().members[1].is_non_voter());
     // The node starts over under the same name. Until the old entry is gone, the name is ambiguous.
@@ -148,9 +139,9 @@ async fn an_older_binary_cannot_join_after_the_cluster_version_is_raised() {
     let dir = tempfile::tempdir().unwrap();
     let node = single_node(dir.path()).await;
     let raised = node
-        .raise_cluster_version(Default::default(), Instant::now() + time_limit(TIMEOUT))
+        .raise_cluster_version(Instant::now() + time_limit(TIMEOUT))
         .await;
-    assert_eq!(raised.unwrap().previous, 1);
+    assert_eq!(raised.unwrap().previous, 9);
     let minted = node
         .mint_join_token(time_limit(TIMEOUT), Instant::now() + time_limit(TIMEOUT))
         .await;
@@ -171,10 +162,29 @@ async fn an_unreachable_learner_blocks_the_raise() {
     let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
     assert_eq!(join(&node, "old", "a", secret.as_slice()).await, Ok(2));
     let raised = node
-        .raise_cluster_version(Default::default(), Instant::now() + time_limit(TIMEOUT))
+        .raise_cluster_version(Instant::now() + time_limit(TIMEOUT))
         .await;
     let error = raised.unwrap_err().to_string();
     assert!(error.contains("old is unreachable"), "{error}");
-    assert_eq!(node.view().unwrap().cluster_version(), 1);
+    assert_eq!(node.view().unwrap().cluster_version(), 9);
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_below_the_minimum_version_commits_only_the_raise() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = activated_node(dir.path()).await;
+    let deadline = Instant::now() + time_limit(TIMEOUT);
+    let mint = || node.mint_join_token(time_limit(TIMEOUT), deadline);
+    assert!(!node.is_active() && !node.can_serve_reads());
+    assert!(mint().await.is_err());
+    assert!(node.raise_cluster_version(deadline).await.is_err());
+    assert_eq!(node.view().unwrap().revision(), 0);
+
+    let raised = node.raise_to_minimum(Default::default(), deadline).await;
+    raised.unwrap();
+    assert_eq!(node.view().unwrap().cluster_version(), 9);
+    assert!(node.is_active() && node.can_serve_reads());
+    assert!(mint().await.is_ok());
     node.shutdown().await;
 }

@@ -11,7 +11,6 @@ use tenure_raft::{
     peers::PeerChannel,
 };
 use tokio::{task::JoinHandle, time::sleep};
-use tonic::Code;
 
 use super::{client, leader_gone, sender::BatchSender};
 use crate::limits::FORWARD_REOPEN_MS;
@@ -60,12 +59,6 @@ async fn run(node: Node, leadership: Leadership, channel: PeerChannel, sender: A
             Ok(responses) => {
                 tracing::debug!("forwarding requests to the active node in batches");
                 sender.receive(responses.into_inner()).await;
-            }
-            // The leader cannot be upgraded within its term, so do not ask it again.
-            Err(status) if status.code() == Code::Unimplemented => {
-                tracing::debug!("the active node accepts forwarded requests only one by one");
-                sender.close();
-                std::future::pending::<()>().await;
             }
             Err(status) => {
                 tracing::debug!(code = ?status.code(), "failed to open a stream to the active node");

@@ -81,7 +81,7 @@ async fn stored_version(
     confirm: bool,
     deadline: Instant,
 ) -> Option<u32> {
-    state.check_unsealed().ok()?;
+    state.check_serving().ok()?;
     let pinned = state.pin(confirm, deadline).await.ok()?;
 
     let find = |root: Context<'_>| {
