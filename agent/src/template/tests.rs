@@ -149,6 +149,33 @@ impl Agent {
 }
 
 #[tokio::test]
+async fn a_utf16_template_is_decoded_and_a_latin1_template_is_not() {
+    let dir = tempfile::tempdir().unwrap();
+    let source = dir.path().join("source");
+    let destination = dir.path().join("rendered");
+    let config = format!("template {{ source = {source:?}, destination = {destination:?} }}");
+    let config = || parse_config(&config).unwrap();
+
+    let latin1 = b"\xe9 {{ 1 }}";
+    let mut utf16 = vec![0xff, 0xfe];
+    utf16.extend(latin1.iter().flat_map(|byte| [*byte, 0]));
+
+    for (saved, expected) in [(&latin1[..], &b"\xe9 1"[..]), (&utf16, "é 1".as_bytes())] {
+        std::fs::write(&source, saved).unwrap();
+        let agent_dir = tempfile::tempdir().unwrap();
+        let agent = Agent::with_config(&FakeUpstream::default(), true, config(), agent_dir);
+
+        assert!(agent.task.await.unwrap().is_ok());
+        assert_eq!(std::fs::read(&destination).unwrap(), expected);
+    }
+
+    utf16.pop();
+    std::fs::write(&source, utf16).unwrap();
+    let error = super::job::build_jobs(&config()).err().unwrap();
+    assert!(error.contains("line 1 is not valid UTF-16LE"), "{error}");
+}
+
+#[tokio::test]
 async fn files_track_secrets_and_shared_command_runs_once() {
     let fake = FakeUpstream::default();
     fake.set_kv("secret/data/a", "one");
