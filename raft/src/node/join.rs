@@ -283,6 +283,7 @@ impl Node {
 
         // Ask before Raft starts. The leader would promote this node, and its exit could then cost the
         // cluster its quorum.
+        self.shared.peers.set_cluster_id(identity.cluster_id);
         self.shared.peers.set_initial_members(&members);
         if let Err(outdated) = self.supporters(&members, joined.node_id).await {
             return Err(JoinError::Refused(format!(
