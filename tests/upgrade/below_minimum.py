@@ -178,6 +178,11 @@ class WaitingStandby(OldCluster):
         check(not waiting.call("GET", "sys/seal-status")["sealed"], f"{waiting.name} has sealed itself")
         self.check_version(self.release.cluster_version)
 
+        sealed = waiting.cli("operator", "seal")
+        check(sealed.returncode == 0 and waiting.call("GET", "sys/seal-status")["sealed"], f"sealing failed: {sealed.stderr}")
+        waiting.stop()
+        self.start_upgraded([waiting])
+
         raised = self.active().cli("operator", "cluster-version", "raise")
         check(raised.returncode == 0, f"the raise failed: {raised.stderr}")
         self.verify_on(self.members, f"{INTERMEDIATE.version} raised the cluster version")

@@ -66,6 +66,7 @@ mod write_admission;
 
 use std::sync::Arc;
 
+use tenure_proto::{Rpc, v1};
 use tonic::{Request, Response, Status};
 
 pub use self::{
@@ -134,7 +135,7 @@ impl Pipeline {
         options: CallOptions,
     ) -> Result<Response<CallResponse>, Status> {
         // A sealed node reports that it is sealed, even if the token is malformed.
-        self.state.check_serving()?;
+        self.check_serves(request.get_ref().kind())?;
         let rate_limits = self.check_rate_limit(&request, &**request.get_ref())?;
         self.mark_authenticated(&request);
         let context = Context::from_request(&request, options)?;
@@ -185,13 +186,22 @@ impl Pipeline {
         }
     }
 
+    /// An operator can seal a node that waits for the raise, since it holds the keys.
+    fn check_serves(&self, kind: CallKind) -> Result<(), Error> {
+        if kind.method == v1::SealRequest::METHOD {
+            self.state.check_unsealed()
+        } else {
+            self.state.check_serving()
+        }
+    }
+
     /// Executes a call on this node.
     ///
     /// # Errors
     /// The error to return to the caller.
     pub async fn execute(&self, call: &dyn AnyCall, context: &Context) -> Result<Execution, Error> {
-        self.state.check_serving()?;
         let kind = call.kind();
+        self.check_serves(kind)?;
         if self.forwards_while_withdrawn(kind)? {
             return Ok(Execution::Forward);
         }

@@ -134,10 +134,19 @@ impl State {
     /// # Errors
     /// The node is sealed, not initialized, or waiting for the raise.
     pub fn check_serving(&self) -> Result<(), Error> {
+        self.check_unsealed()?;
+        if self.node.is_below_minimum_version() {
+            return Err(Error::below_minimum_version());
+        }
+        Ok(())
+    }
+
+    /// Fails unless the node is unsealed.
+    ///
+    /// # Errors
+    /// The node is sealed or not initialized.
+    pub fn check_unsealed(&self) -> Result<(), Error> {
         match (self.keys.is_sealed(), self.node.is_initialized()) {
-            (false, _) if self.node.is_below_minimum_version() => {
-                Err(Error::below_minimum_version())
-            }
             (false, _) => Ok(()),
             (true, true) => Err(Error::sealed()),
             (true, false) => Err(Error::not_initialized()),
