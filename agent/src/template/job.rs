@@ -71,11 +71,12 @@ fn build_job(body: &TemplateBody, target: Target, to: &Path) -> Result<Job, Stri
         TemplateSource::File(path) => {
             let name = path.display().to_string();
             let bytes = std::fs::read(path).map_err(|error| format!("{name}: {error}"))?;
-            let text = match text::decode(&bytes) {
-                Ok(text) => to_text(text.as_bytes()),
-                // A template in another encoding, such as Latin-1, is rendered byte for byte.
-                Err(error) if error.expected_utf8() => to_text(&bytes),
-                Err(error) => return Err(format!("{name}: {error}")),
+            let text = if text::is_utf16(&bytes) {
+                let text = text::decode(&bytes).map_err(|error| format!("{name}: {error}"))?;
+                to_text(text.as_bytes())
+            } else {
+                // The file's reader may need its encoding, such as Latin-1, or its byte order mark.
+                to_text(&bytes)
             };
             (name, text)
         }

@@ -149,7 +149,7 @@ impl Agent {
 }
 
 #[tokio::test]
-async fn a_utf16_template_is_decoded_and_a_latin1_template_is_not() {
+async fn a_utf16_template_is_decoded_and_others_keep_their_bytes() {
     let dir = tempfile::tempdir().unwrap();
     let source = dir.path().join("source");
     let destination = dir.path().join("rendered");
@@ -160,7 +160,11 @@ async fn a_utf16_template_is_decoded_and_a_latin1_template_is_not() {
     let mut utf16 = vec![0xff, 0xfe];
     utf16.extend(latin1.iter().flat_map(|byte| [*byte, 0]));
 
-    for (saved, expected) in [(&latin1[..], &b"\xe9 1"[..]), (&utf16, "é 1".as_bytes())] {
+    for (saved, expected) in [
+        (&latin1[..], &b"\xe9 1"[..]),
+        (&utf16, "é 1".as_bytes()),
+        ("\u{feff}{{ 1 }}".as_bytes(), "\u{feff}1".as_bytes()),
+    ] {
         std::fs::write(&source, saved).unwrap();
         let agent_dir = tempfile::tempdir().unwrap();
         let agent = Agent::with_config(&FakeUpstream::default(), true, config(), agent_dir);

@@ -2,7 +2,7 @@
 //! newline, or base64 that is wrapped into lines.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use encoding_rs::{DecoderResult, UTF_8};
+use encoding_rs::{DecoderResult, Encoding, UTF_8};
 use zeroize::Zeroizing;
 
 /// The byte order mark, which Windows tools write at the start of a UTF-8 file.
@@ -16,11 +16,9 @@ pub struct EncodingError {
     encoding: &'static str,
 }
 
-impl EncodingError {
-    /// Returns whether the file has no UTF-16 byte order mark.
-    pub fn expected_utf8(&self) -> bool {
-        self.encoding == UTF_8.name()
-    }
+/// Returns whether a file starts with a byte order mark of UTF-16.
+pub fn is_utf16(bytes: &[u8]) -> bool {
+    Encoding::for_bom(bytes).is_some_and(|(encoding, _)| encoding != UTF_8)
 }
 
 /// Decodes a file as UTF-8, or as UTF-16 if its byte order mark says so, and removes the mark.
