@@ -8,7 +8,8 @@ use crate::hcl::{Position, SyntaxError, SyntaxErrorKind};
 use crate::types::PolicyNameError;
 use crate::types::TtlError;
 use crate::types::limits::{
-    POLICY_PARAMETERS_MAX, POLICY_PATH_BYTES_MAX, POLICY_PATHS_MAX, POLICY_TEXT_BYTES_MAX,
+    EVENT_PATTERN_BYTES_MAX, POLICY_PARAMETERS_MAX, POLICY_PATH_BYTES_MAX, POLICY_PATHS_MAX,
+    POLICY_TEXT_BYTES_MAX,
 };
 
 /// An error in a policy's text, with its location.
@@ -37,6 +38,9 @@ pub enum PolicyErrorKind {
          entries"
     )]
     TooManyParameters,
+    /// A pattern exceeds [`EVENT_PATTERN_BYTES_MAX`].
+    #[error("a pattern in subscribe_event_types must not exceed {EVENT_PATTERN_BYTES_MAX} bytes")]
+    EventPatternTooLong,
     /// The input is not base64, or does not decode to UTF-8.
     #[error("not valid base64-encoded UTF-8 text")]
     Base64,

@@ -217,6 +217,7 @@ pub(super) fn validate(
     let text = decode_base64(text).unwrap_or_else(|_| text.clone());
     let policy = parse(&text)?;
     policy.check_restrictions_apply()?;
+    policy.check_event_patterns()?;
 
     let record = PolicyRecord {
         name: name.clone(),

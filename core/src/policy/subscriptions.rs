@@ -3,9 +3,20 @@
 
 use std::{borrow::Cow, collections::BTreeSet};
 
-use super::{Acl, Capability, rule::Grant};
+use super::{Acl, Capability, Policy, PolicyError, PolicyErrorKind, rule::Grant};
 use crate::token::matches_glob;
-use crate::types::is_canonical_path;
+use crate::types::{is_canonical_path, limits::EVENT_PATTERN_BYTES_MAX};
+
+impl Policy {
+    /// Checks the size of the event patterns in a policy that is about to be stored.
+    pub(super) fn check_event_patterns(&self) -> Result<(), PolicyError> {
+        let mut patterns = self.rules.iter().flat_map(|rule| &rule.grant.event_types);
+        if patterns.any(|pattern| pattern.len() > EVENT_PATTERN_BYTES_MAX) {
+            return Err(PolicyErrorKind::EventPatternTooLong.into());
+        }
+        Ok(())
+    }
+}
 
 impl Grant {
     /// Returns the patterns of the event types that the grant allows.

@@ -66,6 +66,8 @@ pub const POLICY_PATHS_MAX: usize = 20_000;
 pub const POLICY_PATH_BYTES_MAX: usize = LOGICAL_PATH_BYTES_MAX;
 /// Maximum number of allowed, denied or required parameters in a rule, and of values for each.
 pub const POLICY_PARAMETERS_MAX: usize = 256;
+/// Maximum size of a new pattern in `subscribe_event_types`. Comparing two patterns takes quadratic time.
+pub const EVENT_PATTERN_BYTES_MAX: usize = 128;
 /// Maximum nesting depth of blocks, objects and lists in a policy or configuration.
 pub const HCL_NESTING_MAX: usize = 16;
 /// Maximum length of a requested display name.

@@ -430,6 +430,20 @@ fn template_options_are_stored() {
 }
 
 #[test]
+fn a_long_event_pattern_is_rejected_unless_it_is_already_stored() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    for (bytes, expected) in [(128, "OK"), (129, "POLICY_MALFORMED")] {
+        let pattern = "a".repeat(bytes);
+        let text = format!(
+            r#"path "a" {{ capabilities = ["subscribe"] subscribe_event_types = ["{pattern}"] }}"#
+        );
+        let written = put_policy(&mut cluster, &root, "p", &text);
+        assert_eq!(reason(written), expected);
+        crate::policy::parse(&text).unwrap();
+    }
+}
+
+#[test]
 fn a_restriction_on_a_path_that_never_matches_is_rejected() {
     let (mut cluster, root) = TestCluster::with_root(1);
     let broad = r#"path "a/*" { capabilities = ["read", "update"] }"#;
