@@ -85,16 +85,6 @@ impl Client {
         peer_addresses: &[String],
         join_token: Option<&Secret>,
     ) -> Result<Option<u64>, Error> {
-        // These releases join as a voter instead, and their response does not reveal that.
-        let version = self.seal_status().await?.version;
-        if ["0.1.", "0.2.", "0.3."]
-            .iter()
-            .any(|old| version.starts_with(old))
-        {
-            return Err(Error::config(format!(
-                "the node runs Tenure {version}, which cannot join as a non-voter; upgrade it"
-            )));
-        }
         self.send_join(peer_addresses, join_token, true).await
     }
 

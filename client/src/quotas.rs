@@ -9,7 +9,8 @@ impl Client {
     pub async fn write_rate_limit(&self, limit: v1::RateLimit) -> Result<(), Error> {
         let request = v1::WriteRateLimitRequest { limit: Some(limit) };
         // Not repeatable: a retry could overwrite another client's write.
-        require_stored(&self.invoke(request).await?.warnings)
+        self.invoke(request).await?;
+        Ok(())
     }
 
     /// Returns a rate limit.
@@ -90,9 +91,7 @@ impl Client {
     /// Like [`Client::write_lease_count`], with all options, such as `inheritable`.
     pub async fn write_lease_count_quota(&self, quota: v1::LeaseCountQuota) -> Result<bool, Error> {
         let request = v1::WriteLeaseCountRequest { quota: Some(quota) };
-        let response = self.invoke(request).await?;
-        require_stored(&response.warnings)?;
-        Ok(response.counting)
+        Ok(self.invoke(request).await?.counting)
     }
 
     /// Returns a lease count quota, with its current count.
@@ -132,13 +131,4 @@ impl Client {
         self.invoke(request).await?;
         Ok(())
     }
-}
-
-/// Fails with the server's warnings, which name the settings of a quota that it did not store.
-fn require_stored(warnings: &[String]) -> Result<(), Error> {
-    if warnings.is_empty() {
-        return Ok(());
-    }
-
-    Err(Error::protocol(warnings.join("; ")))
 }

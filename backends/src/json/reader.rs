@@ -1,8 +1,7 @@
 //! Reads JSON with jiter. It enforces limits so that a small input cannot expand in memory, and
 //! returns slices of the original text. It gives no special meaning to any key or string.
 //!
-//! jiter unescapes strings in a buffer that is not zeroized. Skipping a value does not use that
-//! buffer, so a secret that is only stored or returned is never copied.
+//! jiter unescapes strings in a buffer that is not zeroized.
 
 use std::borrow::Cow;
 

@@ -457,8 +457,7 @@ async fn every_call_reaches_its_method() {
     let peers = ["127.0.0.1:8201".to_owned()];
     assert_eq!(root.join(&peers, Some(&join.token)).await.unwrap(), Some(4));
     assert_eq!(root.join(&peers, None).await.unwrap(), None);
-    let on_old_node = root.join_as_non_voter(&peers, None).await.unwrap_err();
-    assert!(on_old_node.message().contains("cannot join as a non-voter"));
+    assert_eq!(root.join_as_non_voter(&peers, None).await.unwrap(), None);
     root.remove_peer(Peer::Id(7)).await.unwrap();
     root.remove_peer(Peer::Name("node-2".into())).await.unwrap();
     root.step_down().await.unwrap();

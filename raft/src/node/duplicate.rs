@@ -86,7 +86,6 @@ impl Node {
             let other = timeout(wait, self.status_of_same_key(address))
                 .await
                 .ok()??;
-            // Earlier releases report no start time, and so count as older.
             (other.started_ns < own_start).then_some(address)
         });
         let original = join_all(probes).await.into_iter().flatten().next()?;

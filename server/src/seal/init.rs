@@ -395,7 +395,6 @@ impl Sealer {
                     let plan = token::create_root(context, id, &mut SystemRandom)?;
                     (plan.txn, plan.response.id)
                 }
-                // The same transaction raises the cluster version, which the marker requires.
                 Initiator::Founder => {
                     let pending = PendingSelfInit::default();
                     let plan = token::self_init_root(context, pending, &mut SystemRandom)?;
