@@ -223,6 +223,7 @@ impl TestCluster {
             wrap_ttl: None,
         };
         let Plan { mut txn, response } = operation(context, &mut self.random)?;
+        tenure_core::quota::update_lease_counts(context, &mut txn, &mut self.random).unwrap();
 
         if self.stores_events {
             txn.seal_events(&self.barrier, &mut self.random).unwrap();
