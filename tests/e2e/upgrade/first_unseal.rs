@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 use super::fixture::Fixture;
 use super::stored_data::check;
 use crate::cluster::fence;
-use crate::operations::backup::restore;
+use crate::operations::backup::restore_exact;
 use crate::operations::backup::seals::static_seal;
 use crate::seal::migration::{expect_seal, expect_unseals_with, migrate, restart_with};
 use crate::seal::recovery_unseal;
@@ -23,8 +23,13 @@ fn the_first_start_can_migrate_to_auto_unseal() {
         let fixture = Fixture::load("e46b3b3-shamir");
         let mut cluster = fixture.copy_data_directory(scenario).await?;
 
-        migrate(&mut cluster, "", &static_seal(1, None)).await?;
+        let seal = static_seal(1, None);
+        migrate(&mut cluster, "", &seal).await?;
+        let found = cluster.members().await?.cluster_version;
+        ensure!(found == MINIMUM, "the cluster version is {found}");
 
+        // The fixture's checks read the backup of its unseal keys, which are now recovery keys.
+        migrate(&mut cluster, &seal, "").await?;
         check(&fixture, &cluster, MINIMUM).await
     });
 }
@@ -83,7 +88,8 @@ fn restoring_an_older_snapshot_leaves_the_cluster_at_the_minimum() {
         let fixture = Fixture::load("e46b3b3-shamir");
         let mut cluster = fixture.open_data_directory(scenario).await?;
 
-        restore(&cluster.client()?, &fixture.snapshot(), false).await?;
+        // Credentials have changed since the snapshot, so version 9 needs an exact restore.
+        restore_exact(&cluster.client()?, &fixture.snapshot(), false).await?;
         expect_unseals_with(&mut cluster, 0, "").await?;
 
         check(&fixture, &cluster, MINIMUM).await
