@@ -202,3 +202,32 @@ fn many_concurrent_signatures_succeed() {
         Ok(())
     });
 }
+
+/// Each reader generates a key, and all but one must discard theirs.
+#[test]
+#[ignore = "system: heavy load"]
+fn concurrent_first_reads_on_all_nodes_return_one_wrapping_key() {
+    run(async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        let (standby, root) = (cluster.standby().await?, cluster.root());
+        let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
+        let mount = admin.request("POST", "sys/mounts/transit", r#"{"type":"transit"}"#);
+        mount.await?.must_be(204)?;
+
+        let read = async |mut client: Http| {
+            let response = client.request("GET", "transit/wrapping_key", "").await?;
+            response.must_be(200)?.text("/data/public_key")
+        };
+        let mut reads = JoinSet::new();
+        for index in 0..3 {
+            reads.spawn(read(Http::connect(&cluster, index, root.expose()).await?));
+        }
+
+        let keys = reads.join_all().await;
+        let stored = read(admin).await?;
+        for key in keys {
+            ensure!(key? == stored, "a reader received a key that was not stored");
+        }
+        Ok(())
+    });
+}

@@ -4,6 +4,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use prost::Message;
 use serde_json::json;
 use tenure_core::{
+    cluster_version::{self, ClusterVersion},
     request_error::RequestError,
     state::{BackendRows, ReadError, Table},
     token::ErrorKind,
@@ -124,6 +125,10 @@ pub(super) fn restore(request: &mut Request<'_>) -> Result<Reply, RequestError> 
         table: BackendRows::NAME,
     };
     let key_backup = KeyBackup::decode(read).map_err(malformed)?;
+    if key_backup.key.rotation_disallowed {
+        let feature = "restoring a key that was imported without allow_rotation";
+        cluster_version::require(request.context.view, ClusterVersion::V10, feature)?;
+    }
 
     let name = match request.segment("name") {
         "" => request

@@ -32,6 +32,7 @@ const CONVERGENT_VERSION: &str = "3";
 /// A field that only Tenure reads: a version's private key in PEM, instead of its numbers. It lets
 /// `tenure migrate` restore a key that the source exports but does not back up.
 const PEM_KEY: &str = "pem_key";
+const ALLOW_ROTATION: &str = "AllowImportedKeyRotation";
 /// Maximum size of an RSA key component.
 const RSA_BYTES_MAX: usize = 512;
 
@@ -77,7 +78,7 @@ pub(crate) fn write(encoded: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
          \"convergent_version\":{convergent_version},\"type\":{key_type},\"backup_info\":null,\
          \"restore_info\":null,\"allow_plaintext_backup\":{allow_plaintext_backup},\"version_template\":\"\",\
          \"storage_prefix\":\"\",\"auto_rotate_period\":{nanoseconds},\"Imported\":{imported},\
-         \"AllowImportedKeyRotation\":true}},\"archived_keys\":null}}",
+         \"AllowImportedKeyRotation\":{allow_rotation}}},\"archived_keys\":null}}",
         name = Value::from(name),
         key_size = key.key_bytes,
         entries = *entries,
@@ -94,6 +95,7 @@ pub(crate) fn write(encoded: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         key_type = key.key_type,
         allow_plaintext_backup = key.allow_plaintext_backup,
         imported = key.imported,
+        allow_rotation = !key.rotation_disallowed,
     );
 
     Some(Zeroizing::new(out.into_bytes()))
@@ -203,6 +205,10 @@ fn parse_backup(text: &[u8]) -> Option<KeyBackup> {
         rotated_ms: 0,
         key_bytes: 0,
         imported: boolean("Imported"),
+        // Every server writes the field. Only `tenure migrate` before 0.9.0 omits it.
+        rotation_disallowed: boolean("Imported")
+            && policy.contains_key(ALLOW_ROTATION)
+            && !boolean(ALLOW_ROTATION),
     };
 
     let is_supported = (1..=key.latest).contains(&key.oldest())

@@ -78,8 +78,12 @@ record! {
         /// When the latest version was created.
         #[prost(uint64, tag = 12)]
         pub rotated_ms: u64;
+        /// Whether the latest version was imported.
         #[prost(bool, tag = 14)]
         pub imported: bool;
+        /// Whether the key was imported without `allow_rotation`. Needs cluster version 10.
+        #[prost(bool, tag = 15)]
+        pub rotation_disallowed: bool;
     }
 }
 
@@ -209,7 +213,21 @@ impl Key {
     /// Returns whether automatic rotation is due.
     pub fn is_due(&self, now: UnixMillis) -> bool {
         let period_ms = self.auto_rotate_s.saturating_mul(1_000);
-        period_ms > 0 && now.get() >= self.rotated_ms.saturating_add(period_ms)
+        // A restored key can have a period although it may not rotate.
+        !self.rotation_disallowed
+            && period_ms > 0
+            && now.get() >= self.rotated_ms.saturating_add(period_ms)
+    }
+
+    /// Rejects a rotation period for a key that may not rotate.
+    pub fn check_auto_rotation(&self) -> Result<(), RequestError> {
+        if self.rotation_disallowed && self.auto_rotate_s > 0 {
+            return Err(RequestError::argument(
+                Self::FIELD.auto_rotate_s.name,
+                "must be 0 for a key that is imported without allow_rotation",
+            ));
+        }
+        Ok(())
     }
 
     /// Returns whether the key has the maximum number of versions.
@@ -256,15 +274,28 @@ impl LoadedKey {
         request.put(&self.name, &self.key)
     }
 
-    /// Creates the next version, which may be the first.
+    /// Generates the next version, which may be the first.
     pub fn rotate(&mut self, request: &mut Request<'_>) -> Result<(), RequestError> {
         self.key.checked_type()?;
+        if self.key.rotation_disallowed {
+            return Err(RequestError::invalid(format!(
+                "imported key {} does not allow rotation, because it was imported without \
+                 allow_rotation; add a version with import_version",
+                self.name
+            )));
+        }
+
         let material = Material::new(request, &self.name, &self.key)?;
+        self.key.imported = false;
         self.add(request, material)
     }
 
     /// Adds a version with the given material.
-    fn add(&mut self, request: &mut Request<'_>, material: Material) -> Result<(), RequestError> {
+    pub fn add(
+        &mut self,
+        request: &mut Request<'_>,
+        material: Material,
+    ) -> Result<(), RequestError> {
         if self.key.is_full() {
             let message = format!(
                 "the key has the maximum of {TRANSIT_VERSION_COUNT_MAX} versions; trim it first"

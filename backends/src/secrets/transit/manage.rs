@@ -62,11 +62,28 @@ pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         return Ok(reply);
     }
 
+    let key = new_key(request, CREATE_FIELDS)?;
+    let has_valid_size = match key.key_type() {
+        KeyType::Hmac => HMAC_KEY_BYTES.contains(&key.key_bytes.into()),
+        _ => key.key_bytes == 0,
+    };
+    if !has_valid_size {
+        let problem = "must be 32 to 512 bytes for type hmac, and unset for other types";
+        return Err(RequestError::argument(Key::FIELD.key_bytes.name, problem));
+    }
+
+    let mut loaded = LoadedKey::new(request.segment("name").to_owned(), key);
+    loaded.rotate(request)?;
+    key_reply(request, loaded)
+}
+
+/// Returns the settings of a new key, from those of the request's fields that are in `fields`.
+pub(super) fn new_key(request: &mut Request<'_>, fields: &[Field]) -> Result<Key, RequestError> {
     let key_type = request.text(&Key::FIELD.key_type)?.unwrap_or_default();
     let key_type = KeyType::parse(&key_type).unwrap_or(KeyType::Aes256Gcm);
     let mut key = Key::with_defaults();
     key.set_key_type(key_type);
-    key.update_only(request, CREATE_FIELDS)?;
+    key.update_only(request, fields)?;
 
     if key.derived && !key_type.derives() {
         let problem = format!(
@@ -81,18 +98,7 @@ pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         return Err(RequestError::argument(Key::FIELD.convergent.name, problem));
     }
 
-    let has_valid_size = match key_type {
-        KeyType::Hmac => HMAC_KEY_BYTES.contains(&key.key_bytes.into()),
-        _ => key.key_bytes == 0,
-    };
-    if !has_valid_size {
-        let problem = "must be 32 to 512 bytes for type hmac, and unset for other types";
-        return Err(RequestError::argument(Key::FIELD.key_bytes.name, problem));
-    }
-
-    let mut loaded = LoadedKey::new(request.segment("name").to_owned(), key);
-    loaded.rotate(request)?;
-    key_reply(request, loaded)
+    Ok(key)
 }
 
 pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -135,6 +141,9 @@ pub(super) fn configure(request: &mut Request<'_>) -> Result<Reply, RequestError
     key.allow_plaintext_backup |= old.allow_plaintext_backup;
     key.min_decryption = key.min_decryption.max(1);
     check_min_versions(key)?;
+    if key.auto_rotate_s != old.auto_rotate_s {
+        key.check_auto_rotation()?;
+    }
     loaded.save(request)?;
     key_reply(request, loaded)
 }
@@ -218,6 +227,9 @@ fn key_reply_with_context(
         "supports_derivation": key_type.derives(),
     });
     key.add_to(&mut out);
+    if key.imported {
+        out["imported_key_allow_rotation"] = (!key.rotation_disallowed).into();
+    }
     if key.derived {
         out["kdf"] = "hkdf_sha256".into();
         out["convergent_encryption"] = key.convergent.into();

@@ -83,6 +83,15 @@ impl Material {
             public,
         })
     }
+
+    /// Like [`Self::from_private`], with a random HMAC key. A key of type `hmac` is its own.
+    pub fn with_new_hmac_key(key_type: KeyType, private: SecretBytes) -> Option<Self> {
+        let hmac = match key_type {
+            KeyType::Hmac => private.clone(),
+            _ => random(HMAC_KEY_BYTES)?,
+        };
+        Self::from_private(key_type, private, hmac)
+    }
 }
 
 fn generate(spec: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
@@ -91,11 +100,7 @@ fn generate(spec: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
 
     let private = match key_type {
         KeyType::Hmac => random(usize::try_from(spec.key_bytes).ok()?)?,
-        KeyType::Ed25519 => {
-            let pair = Ed25519KeyPair::generate().ok()?;
-            let seed: Curve25519SeedBin<'_> = pair.seed().ok()?.as_be_bytes().ok()?;
-            SecretBytes::new([seed.as_ref(), pair.public_key().as_ref()].concat())
-        }
+        KeyType::Ed25519 => ed25519_private_key(&Ed25519KeyPair::generate().ok()?)?,
         _ => match (key_type.aead(), key_type.curve(), key_type.rsa()) {
             (Some(aead), ..) => random(aead.key_len())?,
             (_, Some(curve), _) => {
@@ -110,12 +115,16 @@ fn generate(spec: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         },
     };
 
-    let hmac = match key_type {
-        KeyType::Hmac => private.clone(),
-        _ => random(HMAC_KEY_BYTES)?,
-    };
-    let material = Material::from_private(key_type, private, hmac)?;
+    let material = Material::with_new_hmac_key(key_type, private)?;
     Some(Zeroizing::new(material.encode_to_vec()))
+}
+
+/// Returns the stored form of an Ed25519 key.
+pub(super) fn ed25519_private_key(pair: &Ed25519KeyPair) -> Option<SecretBytes> {
+    let seed: Curve25519SeedBin<'_> = pair.seed().ok()?.as_be_bytes().ok()?;
+    Some(SecretBytes::new(
+        [seed.as_ref(), pair.public_key().as_ref()].concat(),
+    ))
 }
 
 /// Returns `count` random bytes.

@@ -12,9 +12,12 @@ mod execute;
 mod export;
 mod hash;
 mod hash_endpoint;
+mod import;
+mod imported_material;
 mod job;
 pub(crate) mod key;
 mod key_type;
+pub mod key_wrap;
 mod manage;
 mod material;
 mod random;
@@ -35,6 +38,7 @@ use self::{
         PADDING_SCHEME, PLAINTEXT, datakey, decrypt, encrypt, exists, rewrap,
     },
     export::export,
+    import::{IMPORT_FIELDS, IMPORT_VERSION_FIELDS, import, import_version, read_wrapping_key},
     manage::{
         CONFIGURE_FIELDS, CREATE_FIELDS, MIN_AVAILABLE_VERSION, configure, create, delete, list,
         read, rotate, rotate_due, trim,
@@ -138,6 +142,7 @@ const CONFIGURATION: Configuration = Configuration {
         ..Resource::new("keys/{name}")
     }],
     excluded: &[
+        "keys/{name}/import*",
         "keys/{name}/rotate",
         "keys/{name}/trim",
         "encrypt/*",
@@ -206,6 +211,32 @@ const ENDPOINTS: &[Endpoint] = &[
             "keys/{name}/trim",
             trim,
             "Permanently delete old versions that can no longer encrypt or decrypt.",
+        )
+    },
+    Endpoint::new(
+        Verb::Read,
+        "wrapping_key",
+        read_wrapping_key,
+        "Read the RSA-4096 public key that wraps keys for import. The first read creates it.",
+    ),
+    Endpoint {
+        fields: IMPORT_FIELDS,
+        unsupported: unsupported::IMPORT,
+        ..Endpoint::new(
+            Verb::Write,
+            "keys/{name}/import",
+            import,
+            "Create a key from a wrapped key that was generated elsewhere.",
+        )
+    },
+    Endpoint {
+        fields: IMPORT_VERSION_FIELDS,
+        unsupported: unsupported::IMPORT_VERSION,
+        ..Endpoint::new(
+            Verb::Write,
+            "keys/{name}/import_version",
+            import_version,
+            "Add a wrapped key as the latest version of an imported key.",
         )
     },
     Endpoint::new(

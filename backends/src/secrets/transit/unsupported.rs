@@ -19,6 +19,14 @@ const SIGNATURE_CONTEXT: Unsupported = Unsupported::rejected(
     &["signature_context"],
     "Ed25519ctx and Ed25519ph signatures are not implemented",
 );
+const POST_QUANTUM: Unsupported = Unsupported::rejected(
+    &["parameter_set", "hybrid_key_type_ec", "hybrid_key_type_pqc"],
+    "post-quantum and hybrid key types are not implemented",
+);
+const PUBLIC_KEY: Unsupported = Unsupported::rejected(
+    &["public_key"],
+    "a public key cannot be imported without its private key",
+);
 
 pub(super) const CREATE: &[Unsupported] = &[
     EXTERNAL_KEY,
@@ -28,6 +36,7 @@ pub(super) const CREATE: &[Unsupported] = &[
         "convergent_encryption_version",
         "deletion_allowed",
         "imported_key",
+        "imported_key_allow_rotation",
         "kdf",
         "keys",
         "latest_version",
@@ -40,9 +49,22 @@ pub(super) const CREATE: &[Unsupported] = &[
         "supports_encryption",
         "supports_signing",
     ]),
+    POST_QUANTUM,
+];
+pub(super) const IMPORT: &[Unsupported] = &[
+    PUBLIC_KEY,
+    POST_QUANTUM,
+    Unsupported::ignored(&["context"]),
     Unsupported::rejected(
-        &["parameter_set", "hybrid_key_type_ec", "hybrid_key_type_pqc"],
-        "post-quantum and hybrid key types are not implemented",
+        &["convergent_encryption"],
+        "an imported key cannot use convergent encryption",
+    ),
+];
+pub(super) const IMPORT_VERSION: &[Unsupported] = &[
+    PUBLIC_KEY,
+    Unsupported::rejected(
+        &["version"],
+        "an import always adds a version, because every version already has its private key",
     ),
 ];
 pub(super) const ROTATE: &[Unsupported] = &[EXTERNAL_KEY];

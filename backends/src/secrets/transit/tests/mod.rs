@@ -1,5 +1,6 @@
 //! Tests of the transit engine through its endpoints.
 
+mod import;
 mod input;
 mod keys;
 mod old_data;
