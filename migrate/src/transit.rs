@@ -6,6 +6,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tenure_backends::limits::KEY_VERSIONS_EXPORTED_MAX;
+use tenure_core::cluster_version::{ClusterVersion, RAISE_COMMAND};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 use crate::{
@@ -99,7 +100,7 @@ async fn copy_key(migration: &Migration, mount: &str, key: &str, name: &str) -> 
     let fingerprint = |key: &Key| migration.state.fingerprint(name, &key.content());
     let target = read_target().await?;
 
-    let observed = Observed {
+    let mut observed = Observed {
         source: &fingerprint(&source),
         target: &target.as_ref().map(fingerprint).unwrap_or_default(),
         comparison: match &target {
@@ -125,10 +126,48 @@ async fn copy_key(migration: &Migration, mount: &str, key: &str, name: &str) -> 
         ));
     }
 
+    // The fingerprints omit the restriction, because a copy from before the raise cannot have it.
+    let lacks_restriction = |copy: &Key| copy.allows_rotation() && !source.allows_rotation();
+    let is_unrestricted = target.as_ref().is_some_and(lacks_restriction);
+    if is_unrestricted && migration.overwrites(name) {
+        observed.target = "unrestricted";
+        observed.comparison = Comparison::Different;
+    }
+
     if let Some(outcome) = migration.resolve(name, &observed, None)? {
+        let is_lost = if outcome.is_write() {
+            !source.allows_rotation() && is_below_version_10(migration).await?
+        } else {
+            is_unrestricted
+        };
+        if is_lost {
+            report_lost_restriction(migration, name);
+        }
         return Ok(outcome);
     }
 
+    restore(migration, mount, key, &source, target.is_some()).await?;
+
+    let written = read_target()
+        .await?
+        .filter(|written| written.content() == source.content())
+        .ok_or_else(|| Error::not_verified("its versions or settings"))?;
+    if lacks_restriction(&written) {
+        report_lost_restriction(migration, name);
+    }
+
+    migration.remember(name, observed.source, &fingerprint(&written), None)?;
+    Ok(Outcome::written(target.is_some()))
+}
+
+/// Restores the source's key in Tenure. Below cluster version 10, the copy is always rotatable.
+async fn restore(
+    migration: &Migration,
+    mount: &str,
+    key: &str,
+    source: &Key,
+    force: bool,
+) -> Result<()> {
     // Only a backup has the disabled versions. The source notes its time in the key, so it is not
     // used otherwise.
     let needs_backup =
@@ -143,18 +182,51 @@ async fn copy_key(migration: &Migration, mount: &str, key: &str, name: &str) -> 
         source.backup(key)
     };
 
-    let body = json!({ "backup": *backup, "force": target.is_some() });
-    migration
-        .target
-        .write(&format!("{mount}restore/{key}"), &body)
-        .await?;
+    let path = format!("{mount}restore/{key}");
+    let write = async |backup: &str| {
+        let body = json!({ "backup": backup, "force": force });
+        migration.target.write(&path, &body).await.map(drop)
+    };
 
-    let written = read_target()
-        .await?
-        .filter(|written| written.content() == source.content())
-        .ok_or_else(|| Error::not_verified("its versions or settings"))?;
-    migration.remember(name, observed.source, &fingerprint(&written), None)?;
-    Ok(Outcome::written(target.is_some()))
+    // A namespace's token cannot read the cluster version, so the rejection has to reveal it.
+    match write(&backup).await {
+        Err(error) if error.problem.contains("requires cluster version") => {
+            write(&with_rotation_allowed(&backup).ok_or(error)?).await
+        }
+        result => result,
+    }
+}
+
+/// Edits the backup as text, because its numbers are too large for a JSON value.
+fn with_rotation_allowed(backup: &str) -> Option<Zeroizing<String>> {
+    let json = Zeroizing::new(STANDARD.decode(backup).ok()?);
+    let json = Zeroizing::new(str::from_utf8(&json).ok()?.replace(
+        r#""AllowImportedKeyRotation":false"#,
+        r#""AllowImportedKeyRotation":true"#,
+    ));
+
+    Some(Zeroizing::new(STANDARD.encode(json.as_bytes())))
+}
+
+/// Returns whether Tenure is known to be below cluster version 10.
+async fn is_below_version_10(migration: &Migration) -> Result<bool> {
+    let status = migration.target.read_in_root("sys/cluster-version").await?;
+    let status = status.map(|data| data.parse::<Value>()).transpose()?;
+    let version = status.and_then(|status| status["cluster_version"].as_u64());
+
+    Ok(version.is_some_and(|version| version < u64::from(ClusterVersion::V10.get())))
+}
+
+fn report_lost_restriction(migration: &Migration, name: &str) {
+    migration.differs(
+        name,
+        "The source refuses to rotate this imported key, but a copy from before cluster version \
+         10 can be rotated, also by its auto_rotate_period.",
+        &format!(
+            "Upgrade every node, run `{RAISE_COMMAND}`, and run the migration again with \
+             -overwrite-path=PATH."
+        ),
+    );
 }
 
 /// Returns why a key cannot be copied, and the remedy.
@@ -253,6 +325,11 @@ impl Key {
         self.info.get(field).and_then(Value::as_u64).unwrap_or(0)
     }
 
+    /// Returns false for a key that was imported without `allow_rotation`.
+    fn allows_rotation(&self) -> bool {
+        self.info.get("imported_key_allow_rotation") != Some(&Value::Bool(false))
+    }
+
     fn has_disabled_versions(&self) -> bool {
         self.number("min_decryption_version") > self.number("min_available_version").max(1)
     }
@@ -303,6 +380,7 @@ impl Key {
         policy["keys"] = versions.collect::<Fields>().into();
         policy["kdf"] = u8::from(is_set(&self.info, "derived")).into();
         policy["Imported"] = is_set(&self.info, "imported_key").into();
+        policy["AllowImportedKeyRotation"] = self.allows_rotation().into();
         policy["auto_rotate_period"] = self
             .number("auto_rotate_period")
             .saturating_mul(1_000_000_000)
@@ -337,17 +415,7 @@ impl Key {
             );
         }
 
-        if is_set(&self.info, "imported_key")
-            && self.info.get("imported_key_allow_rotation") == Some(&Value::Bool(false))
-        {
-            migration.differs(
-                name,
-                "The source refuses to rotate this imported key, but Tenure allows it.",
-                "If others hold the same key, deny its rotate and config paths in your policies.",
-            );
-        }
-
-        if is_set(&self.info, "auto_rotate_period") {
+        if is_set(&self.info, "auto_rotate_period") && self.allows_rotation() {
             migration.differs(
                 name,
                 "Both servers now rotate the key, so later versions with the same number differ.",

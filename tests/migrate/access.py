@@ -258,7 +258,7 @@ def check_unhonored_and_unverified(migrate: Migrate, source: DevServer) -> None:
     assert migrate.run("-prune").document["verified"]
 
 
-def check_imported_keys(migrate: Migrate, source: DevServer) -> None:
+def check_imported_keys(migrate: Migrate, source: DevServer, target: DevServer) -> None:
     source.call("POST", "sys/mounts/imported", {"type": "transit"})
     wrapping_key = serialization.load_pem_public_key(data(source, "imported/wrapping_key")["public_key"].encode())
     assert isinstance(wrapping_key, rsa.RSAPublicKey)
@@ -270,7 +270,22 @@ def check_imported_keys(migrate: Migrate, source: DevServer) -> None:
     source.call("POST", "imported/keys/fixed/import", key)
     source.call("POST", "imported/keys/rotating/import", {**key, "allow_rotation": True})
 
-    same(migrate.run().paths("differs", "refuses to rotate"), {"imported/keys/fixed"})
+    def check_copies(*flags: str, lost: set[str]) -> None:
+        same(migrate.run(*flags).paths("differs", "refuses to rotate"), lost)
+        same(data(target, "imported/keys/fixed")["imported_key_allow_rotation"], bool(lost))
+        same(data(target, "imported/keys/rotating")["imported_key_allow_rotation"], True)
+
+    check_copies(lost=set())
+
+    # A copy from before cluster version 10 lacks the restriction until it is overwritten.
+    for server in (source, target):
+        server.call("POST", "imported/keys/fixed/config", {"allow_plaintext_backup": True})
+    backup = json.loads(base64.b64decode(data(target, "imported/backup/fixed")["backup"]))
+    backup["policy"]["AllowImportedKeyRotation"] = True
+    encoded = base64.b64encode(json.dumps(backup).encode()).decode()
+    target.call("POST", "imported/restore/fixed", {"backup": encoded, "force": True})
+    check_copies(lost={"imported/keys/fixed"})
+    check_copies("-overwrite-path=imported/keys/fixed", lost=set())
 
 
 def main(binary: str, kind: str, source_binary: str) -> None:
@@ -292,7 +307,7 @@ def main(binary: str, kind: str, source_binary: str) -> None:
             check_rejections(migrate, source, target)
         with stage("rules that are not honored, and access that cannot be compared"):
             check_unhonored_and_unverified(migrate, source)
-            check_imported_keys(migrate, source)
+            check_imported_keys(migrate, source, target)
         with stage("differences in access"):
             check_differences(migrate, source, target)
         same(list((home / "tmp").iterdir()), [], "files of the dry runs")
