@@ -25,7 +25,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Read and write secrets",
         &[
-            "kv", "read", "write", "patch", "list", "scan", "delete", "unwrap", "ssh",
+            "kv", "read", "write", "patch", "list", "scan", "delete", "unwrap", "ssh", "transit",
         ],
     ),
     (

@@ -733,6 +733,15 @@ def write_version_10(r: Recorder) -> None:
     r.read("identity/entity-alias/barred", method="LIST")
     r.expect("POST", "auth/userpass/login/leaver", password, status=400)
 
+    r.write("sys/auth/aws10", {"type": "aws"})
+    r.store("auth/aws10/config/client", {"use_sts_region_from_client": True})
+
+    r.read("transit/wrapping_key")
+    imported = r.node.cli("transit", "import", "transit/keys/imported", b64("k" * 32))
+    check(imported.returncode == 0, imported.stderr)
+    r.read("transit/keys/imported")
+    r.expect("POST", "transit/keys/imported/rotate", {}, status=400)
+
 
 def write_waiting_deletion(r: Recorder) -> None:
     """Deletes a namespace while expiration is held, so that the deletion cannot finish."""

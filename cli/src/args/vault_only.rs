@@ -131,10 +131,6 @@ pub(super) const COMMANDS: &[(&[&str], &str)] = &[
     ),
     (&["proxy"], "use `tenure agent` with a `listener` stanza"),
     (&["transform"], "Tenure has no transform engine"),
-    (
-        &["transit"],
-        "the transit engine cannot import keys; for other operations, use `tenure write`",
-    ),
 ];
 
 pub(super) const FLAGS: &[FlagRule] = &[

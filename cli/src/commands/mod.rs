@@ -39,6 +39,7 @@ mod ssh;
 mod status;
 mod token;
 mod token_kind;
+mod transit;
 mod unwrap;
 mod version;
 mod version_history;
@@ -114,6 +115,9 @@ pub(crate) enum Command {
     /// Sign your SSH key, and connect to a host with the certificate
     #[command(after_help = ssh::HELP)]
     Ssh(Box<ssh::SshArgs>),
+    /// Import keys into a transit engine
+    #[command(subcommand, arg_required_else_help = true)]
+    Transit(transit::TransitCommand),
     /// Print the API help for a mount or path
     PathHelp(path_help::PathHelpArgs),
     /// Grant, look up, renew, revoke, list and watch leases
@@ -219,6 +223,7 @@ fn dispatch(
             interruptible(mounts::run(mounts::Kind::Secrets, command, context))
         }
         Command::Ssh(args) => interruptible(ssh::run(*args, context)),
+        Command::Transit(command) => interruptible(transit::run(command, context)),
         Command::PathHelp(args) => interruptible(path_help::run(args, context)),
         Command::Migrate(args) => interruptible(migrate::run(*args, context)),
         Command::Plan(args) => interruptible(apply::plan(*args, context)),

@@ -13,7 +13,7 @@ from launcher import TIMEOUT_SECONDS, check
 from nodes import Node
 from proxy import Proxy
 
-GROUPS = ["operator", "token", "lease", "auth", "secrets"]
+GROUPS = ["operator", "token", "lease", "auth", "secrets", "transit"]
 FLAG_IN_HELP = re.compile(r"^  (-[\w-]+)(?:=|$)", re.MULTILINE)
 
 

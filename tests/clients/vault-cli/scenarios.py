@@ -3,7 +3,11 @@
 A table row is skipped for a CLI that lacks its subcommand or one of its flags.
 """
 
+import base64
+import hmac
 import json
+import os
+import subprocess
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -420,6 +424,42 @@ def snapshots(cli: Cli, servers: Servers) -> None:
     unseal(cli, [source.unseal_key])
 
 
+def openssl(arguments: str, data: bytes = b"") -> bytes:
+    return subprocess.run(["openssl", *arguments.split()], input=data, capture_output=True, check=True).stdout
+
+
+def transit_import(cli: Cli, servers: Servers) -> None:
+    node = servers.active()
+    cli("secrets enable transit")
+
+    def run(command: str, name: str, key: bytes, fields: str = "", error: str = "") -> None:
+        (cli.home / "key.b64").write_bytes(base64.b64encode(key))
+        cli(f"transit {command} transit/keys/{name} @key.b64 {fields}", error=error)
+
+    def exported(part: str, name: str) -> str:
+        return str(next(iter(node.call("GET", f"transit/export/{part}/{name}/latest")["data"]["keys"].values())))
+
+    for name, size in {"aes128-gcm96": 16, "aes256-gcm96": 32, "chacha20-poly1305": 32}.items():
+        for command, fields in (("import", f"type={name} exportable=true"), ("import-version", "")):
+            run(command, name, key := os.urandom(size), fields)
+            cli.expect(f"{command} {name}", base64.b64decode(exported("encryption-key", name)), key)
+
+    run("import", "hmac", key := os.urandom(45), "type=hmac allow_rotation=true")
+    mac = base64.b64encode(hmac.digest(key, b"a", "sha256")).decode()
+    cli.expect("hmac", node.call("POST", "transit/hmac/hmac", {"input": "YQ=="})["data"], {"hmac": f"vault:v1:{mac}"})
+
+    algorithms = {f"ecdsa-p{bits}": f"EC -pkeyopt ec_paramgen_curve:P-{bits}" for bits in (256, 384, 521)}
+    algorithms |= {f"rsa-{bits}": f"RSA -pkeyopt rsa_keygen_bits:{bits}" for bits in (2048, 3072, 4096)}
+    for name, algorithm in {**algorithms, "ed25519": "ED25519"}.items():
+        private = openssl(f"genpkey -algorithm {algorithm}")
+        run("import", name, openssl("pkcs8 -topk8 -nocrypt -outform DER", private), f"type={name}")
+        public = "".join(line for line in exported("public-key", name).splitlines() if not line.startswith("-"))
+        check(openssl("pkey -pubout -outform DER", private).endswith(base64.b64decode(public)), f"{name}: {public}")
+
+    run("import", "hmac", os.urandom(32), error="cannot be used with an existing key")
+    run("import", "short", os.urandom(16), error="must have 32 raw bytes")
+
+
 SCENARIOS = {
     scenario.__name__: scenario
     for scenario in (
@@ -433,5 +473,6 @@ SCENARIOS = {
         auto_seal,
         raft_members,
         snapshots,
+        transit_import,
     )
 }

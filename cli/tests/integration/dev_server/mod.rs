@@ -19,6 +19,7 @@ mod run;
 mod scripting;
 mod sessions;
 mod ssh;
+mod transit;
 mod unix_socket;
 mod vault_command;
 mod vault_flags;

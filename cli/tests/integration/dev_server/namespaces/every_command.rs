@@ -29,6 +29,8 @@ const SETUP: &str = r#"
     tenure auth enable -path=people userpass
     tenure write auth/people/users/ann password=right
     tenure write identity/mfa/method/totp issuer=Example method_name=phone
+    tenure secrets enable transit
+    head -c 32 /dev/urandom | base64 >aes
     tenure secrets enable ssh
     tenure write -field=public_key ssh/config/ca key_type=ed25519 | tee key >key.pub
     tenure write ssh/roles/ops key_type=ca allow_user_certificates=true allowed_users=ann
@@ -59,6 +61,8 @@ token role read ci
 token role list
 token role delete ci
 ssh -no-exec -role=ops -valid-principals=ann -private-key-path=key -public-key-path=key.pub 127.0.0.1
+transit import transit/keys/k @aes
+transit import-version transit/keys/k @aes
 agent -config=agent.hcl -exit-after-auth
 run -env=K=secret/app#k -- true
 export exported
