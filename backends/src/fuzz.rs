@@ -8,7 +8,7 @@ use tenure_core::{random::Random, types::UnixMillis};
 use crate::{
     auth::{
         approle::secret_id,
-        aws::{login::parse_authorization, principal::Principal},
+        aws::{principal::Principal, signature},
         cert::{
             certificate::Certificate,
             chain,
@@ -250,8 +250,20 @@ pub fn canonical_arn(arn: &str) -> Option<String> {
 
 /// Returns the `Authorization` header that an AWS login would forward.
 pub fn rewrite_aws_authorization(header: &str) -> Option<String> {
-    let (_, rebuilt) = parse_authorization(header)?;
+    let (_, rebuilt) = signature::parse_authorization(header)?;
     Some(rebuilt.expose().to_owned())
+}
+
+/// Returns the query that a presigned AWS login would forward, with every value byte escaped.
+pub fn rewrite_aws_query(query: &str) -> Option<String> {
+    let (_, parameters) = signature::parse_presigned_query(query, UnixMillis::new(0)).ok()?;
+    let pairs = parameters.iter().map(|(name, value)| {
+        let escaped = percent_encoding::NON_ALPHANUMERIC;
+        let value = percent_encoding::utf8_percent_encode(value.expose(), escaped);
+        format!("{name}={value}")
+    });
+
+    Some(Vec::from_iter(pairs).join("&"))
 }
 
 /// Returns whether a string is a valid Kubernetes label selector.

@@ -88,8 +88,10 @@ pub const AWS_USER_CREATION_GRACE_MS: u64 = 5 * 60_000 + 20_000;
 /// Time after which an unfinished access key rotation is considered interrupted.
 pub const AWS_ROTATION_MS_MAX: u64 = 5 * 60_000;
 /// Maximum clock skew between the cluster and AWS at which a key left by an interrupted rotation is
-/// still found.
+/// still found, and a lease is shortened to its credentials' expiry time without a warning.
 pub const AWS_CLOCK_SKEW_MS_MAX: u64 = 60_000;
+/// Maximum age of a presigned login, whatever its `X-Amz-Expires` is.
+pub const AWS_PRESIGNED_AGE_MS_MAX: u64 = 15 * 60_000;
 /// Default maximum number of open connections to a database.
 pub const DATABASE_CONNECTIONS_DEFAULT: u32 = 4;
 /// Allowed lengths of a password that a policy generates. Matches OpenBao.
@@ -275,6 +277,8 @@ pub const LDAP_USERNAMES_MAX: usize = 256;
 /// A login with more LDAP groups than this is planned on a worker.
 pub const LDAP_GROUPS_QUICK_MAX: usize = 250;
 /// Page size of GitHub API requests. Each team includes its whole organization, about 5 KB.
-pub const GITHUB_PAGE_ROWS: usize = 50;
-/// Maximum number of pages fetched for a user's organizations, and for their teams.
-pub const GITHUB_PAGES_MAX: usize = 10;
+pub const GITHUB_PAGE_ROWS: usize = 100;
+/// Maximum number of pages with a user's organizations, and with their teams.
+pub const GITHUB_PAGES_MAX: usize = 50;
+/// Number of such pages up to which a login is planned without a worker.
+pub const GITHUB_PAGES_QUICK_MAX: usize = 2;

@@ -282,8 +282,21 @@ pub const AWS_ISSUE_BEGIN_MS_MAX: u64 = 10_000;
 pub const AWS_NEW_USER_RETRIES: u32 = 5;
 /// Maximum number of pages of an IAM list.
 pub const AWS_LIST_PAGES_MAX: usize = 100;
-/// Interval for polling whether new AWS access keys have propagated.
-pub const AWS_NEW_KEYS_POLL_MS: u64 = 500;
+/// Age up to which a cached lookup of an IAM role is used without calling IAM.
+pub const AWS_LOOKUP_FRESH_MS: u64 = 60_000;
+/// Age up to which a cached lookup is used while IAM throttles or is unreachable.
+pub const AWS_LOOKUP_USABLE_MS: u64 = 3_600_000;
+/// Timeout of a lookup for the cache, including its retries.
+pub const AWS_LOOKUP_MS_MAX: u64 = 20_000;
+/// The same timeout if an older result is usable. It must fit in the SDKs' default deadline of ten
+/// seconds, or their logins would be canceled before the outage is recorded.
+pub const AWS_LOOKUP_REFRESH_MS_MAX: u64 = 4_000;
+/// Time after a failed lookup during which an older result is used without calling IAM again.
+pub const AWS_LOOKUP_PAUSE_MS: u64 = 10_000;
+/// Maximum number of cached lookups on a node. The least recently used one is evicted.
+pub const AWS_LOOKUPS_MAX: usize = 4_096;
+/// Maximum length of each string in a cached lookup. ARNs and unique IDs are shorter.
+pub const AWS_LOOKUP_STRING_BYTES_MAX: usize = 1 << 10;
 /// Timeout for deleting an IAM user and everything attached to it.
 pub const AWS_DELETE_USER_MS_MAX: u64 = 20_000;
 /// Number of IAM users deleted concurrently per account. AWS throttles higher rates.
@@ -355,7 +368,7 @@ pub const PERIODIC_LARGE_DOWNLOADS_MAX: usize = 8;
 pub const PERIODIC_TENANT_PERCENT_MAX: usize = 25;
 /// Percentage that the root namespace can use. In most clusters, it has every mount.
 pub const PERIODIC_ROOT_PERCENT_MAX: usize = 75;
-/// Maximum number of retries of one request that a cloud seal's service throttled or failed.
+/// Maximum number of retries of one request that a seal's service throttled or failed.
 pub const SEAL_REQUEST_RETRIES_MAX: u32 = 3;
 /// The longest `Retry-After` that a cloud seal honors.
 pub const SEAL_RETRY_AFTER_MS_MAX: u64 = 300_000;

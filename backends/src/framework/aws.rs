@@ -1,8 +1,8 @@
 //! Describes calls to AWS IAM and STS. The server resolves credentials, signs the request and
 //! parses the response.
 
-pub use tenure_aws_types::{AwsEndpoint, AwsKeys, AwsValues, is_sts_host};
-use tenure_core::types::Secret;
+pub use tenure_aws_types::{AwsEndpoint, AwsKeys, AwsValues};
+use tenure_core::types::{MountId, Secret};
 
 use super::node_access::NodeAccess;
 
@@ -23,6 +23,8 @@ pub enum AwsOperation {
     /// Waits until AWS accepts the account's newly created access key, which takes a few seconds to
     /// propagate.
     AwaitKeyPropagation,
+    /// Reads an IAM user or role.
+    LookUp(AwsLookup),
     /// Sends a client's signed `GetCallerIdentity` request to STS to identify the signer.
     VerifyIdentity(SignedRequest),
 }
@@ -143,9 +145,45 @@ impl AwsAction {
 pub struct SignedRequest {
     /// The headers, including the signed `Host`.
     pub headers: Vec<(String, Secret<String>)>,
-    /// The request body.
-    pub body: String,
+    /// The parameters, whose form decides the HTTP method.
+    pub parameters: SignedParameters,
 }
+
+/// The parameters of a client's signed request.
+#[derive(Clone, PartialEq, Eq)]
+pub enum SignedParameters {
+    /// The body of a POST request.
+    Body(String),
+    /// The decoded query of a presigned GET request, which includes the signature.
+    Query(Vec<(&'static str, Secret<String>)>),
+}
+
+/// A lookup of an IAM user or role.
+#[derive(Clone, PartialEq, Eq)]
+pub struct AwsLookup {
+    /// An `AssumeRole` action whose credentials sign the lookup, for a principal of another account.
+    pub assume_role: Option<AwsAction>,
+    /// The `GetUser` or `GetRole` action.
+    pub action: AwsAction,
+    /// Where the node caches the result. A cached result has only `Arn` and `RoleId`. `None` always
+    /// calls IAM.
+    pub cache: Option<AwsLookupKey>,
+}
+
+/// Identifies a cached lookup.
+#[derive(Clone, PartialEq, Eq)]
+pub struct AwsLookupKey {
+    /// The auth method.
+    pub mount: MountId,
+    /// The unique ID that STS reported for the role.
+    pub unique_id: String,
+    /// The revisions of `config/client` and of the account's `config/sts`, if they exist. A result
+    /// that was obtained with other revisions is discarded.
+    pub config_revisions: [Option<u64>; 2],
+}
+
+/// IAM's error code for a user, role or key that does not exist.
+pub const NO_SUCH_ENTITY: &str = "NoSuchEntity";
 
 /// The result of an AWS call. Does not implement `Debug` because it may hold secrets.
 #[derive(Clone)]

@@ -197,6 +197,13 @@ impl Scope<'_> {
         Ok(stored.map(|stored| stored.create_revision))
     }
 
+    /// Returns the revision that last wrote the named record.
+    pub(crate) fn mod_revision<R: Record>(&self, name: &str) -> Result<Option<u64>, ReadError> {
+        let key = self.key::<R>(name.into());
+        let stored = self.context.view.get_stored::<BackendRows>(&key)?;
+        Ok(stored.map(|stored| stored.mod_revision))
+    }
+
     /// Returns whether the named record exists, without decrypting it.
     ///
     /// # Errors

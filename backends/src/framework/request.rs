@@ -399,6 +399,20 @@ impl<'a> Request<'a> {
         }
     }
 
+    /// Like [`Self::call_aws`], but returns `None` if AWS rejects the call with the error `code`.
+    pub(crate) fn call_aws_unless(
+        &self,
+        code: &str,
+        call: AwsCall,
+    ) -> Result<Option<&'a AwsValues>, RequestError> {
+        match self.call_external(ExternalCall::Aws(Box::new(call.clone())))? {
+            ExternalResult::Aws(AwsOutcome::Refused { code: found, .. }) if found == code => {
+                Ok(None)
+            }
+            _ => self.call_aws(call).map(Some),
+        }
+    }
+
     /// Creates a non-renewable lease for a credential that expires on its own after `ttl`.
     ///
     /// # Errors

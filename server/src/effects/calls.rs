@@ -1,7 +1,10 @@
 //! Executes the external calls whose results a backend's handler needs before it can finish.
 
-use tenure_backends::external_call::{
-    Computation, ExternalCall, ExternalResult, HttpMode, KeyComputation, Output,
+use std::sync::Arc;
+
+use tenure_backends::{
+    aws::{AwsCall, AwsLookup, AwsOperation, AwsOutcome},
+    external_call::{Computation, ExternalCall, ExternalResult, HttpMode, KeyComputation, Output},
 };
 use tokio::{task::spawn_blocking, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -70,7 +73,9 @@ pub async fn execute(
         ExternalCall::Database(call) => {
             ExternalResult::Database(drivers.call_database(call, deadline).await)
         }
-        ExternalCall::Aws(call) => ExternalResult::Aws(drivers.call_aws(call, deadline).await),
+        ExternalCall::Aws(call) => {
+            ExternalResult::Aws(call_aws(call, state, drivers, deadline).await?)
+        }
         ExternalCall::Ldap(call) => {
             let never = CancellationToken::new();
             ExternalResult::Ldap(drivers.call_ldap(call, deadline, &never).await)
@@ -80,6 +85,26 @@ pub async fn execute(
             intent.committed_result()
         }
     })
+}
+
+/// Executes an AWS call, through the node's cache if it is a lookup that allows that.
+async fn call_aws(
+    call: &AwsCall,
+    state: &State,
+    drivers: &Drivers,
+    deadline: Instant,
+) -> Result<AwsOutcome, Error> {
+    let send = |deadline| drivers.call_aws(call, deadline);
+    let AwsOperation::LookUp(AwsLookup {
+        cache: Some(key), ..
+    }) = &call.operation
+    else {
+        return Ok(send(deadline).await);
+    };
+
+    let cache = Arc::clone(&state.keys.get().ok_or_else(Error::sealed)?.aws_lookups);
+    let term = state.node.leadership().borrow().term;
+    Ok(cache.get(key, term, deadline, send).await)
 }
 
 /// Runs a computation on the blocking thread pool. `guard` is dropped when it finishes.

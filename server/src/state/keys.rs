@@ -20,7 +20,7 @@ use tenure_core::{
 use tenure_raft::{fence::FenceKey, state::Change};
 use tokio::sync::Notify;
 
-use super::rate_limits::RateLimitCache;
+use super::{aws_lookups::AwsLookupCache, rate_limits::RateLimitCache};
 
 /// The keys and caches that exist only while a node is unsealed.
 pub struct Unsealed {
@@ -30,6 +30,8 @@ pub struct Unsealed {
     pub cache: Cache,
     /// Caches the compiled rate limits.
     pub rates: RateLimitCache,
+    /// Caches the IAM roles that AWS logins look up.
+    pub(crate) aws_lookups: Arc<AwsLookupCache>,
     pub(crate) join: Arc<JoinKey>,
     pub(crate) seal_info: SealInfo,
 }
@@ -112,6 +114,7 @@ impl Unsealed {
             barrier: Arc::new(Barrier::new(keyring)?),
             cache: Cache::default(),
             rates: RateLimitCache::default(),
+            aws_lookups: Arc::default(),
             join: Arc::new(JoinKey::derive(root)?),
             seal_info,
         })
@@ -139,6 +142,7 @@ impl Unsealed {
                 barrier: self.barrier.clone(),
                 cache: Cache::default(),
                 rates: RateLimitCache::default(),
+                aws_lookups: Arc::default(),
                 join: self.join.clone(),
                 seal_info,
             });

@@ -2,6 +2,7 @@
 //! together with the matching revocations and cluster time. It also holds the keys, and is notified
 //! as Raft entries are applied. It knows nothing about individual API calls.
 
+mod aws_lookups;
 mod backoff;
 mod commit;
 mod contention;

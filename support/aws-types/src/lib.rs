@@ -92,23 +92,36 @@ fn regional_host(service: &str, region: &str) -> String {
 
 /// Returns whether `host` is one of AWS's own STS hosts, including the FIPS and dual-stack ones.
 pub fn is_sts_host(host: &str) -> bool {
+    host == GLOBAL_STS_HOST || sts_host_region(host).is_some()
+}
+
+/// Returns the region of one of AWS's own regional STS hosts.
+pub fn sts_host_region(host: &str) -> Option<&str> {
     let regional = host.strip_prefix("sts.").or(host.strip_prefix("sts-fips."));
-    let Some((region, domain)) = regional.and_then(|rest| rest.split_once('.')) else {
-        return false;
-    };
+    let (region, domain) = regional?.split_once('.')?;
     let partition = Partition::for_region(region);
-    host == GLOBAL_STS_HOST
-        || is_region(region) && [partition.domain, partition.dual_stack_domain].contains(&domain)
+
+    let is_aws_domain = [partition.domain, partition.dual_stack_domain].contains(&domain);
+    (is_region(region) && is_aws_domain).then_some(region)
+}
+
+/// Returns whether `text` is a region in the same partition as `known_region`. An untrusted region
+/// must pass this check before it becomes part of a host name.
+pub fn is_region_in_partition(text: &str, known_region: &str) -> bool {
+    is_region(text) && Partition::for_region(text) == Partition::for_region(known_region)
 }
 
 /// Returns whether `text` looks like `eu-west-1`. Anyone can own a host such as
 /// `sts.s3-eu-west-1.amazonaws.com`, which is a bucket.
-fn is_region(text: &str) -> bool {
+pub fn is_region(text: &str) -> bool {
+    let is_word = |word: &str| !word.is_empty() && word.bytes().all(|b| b.is_ascii_lowercase());
+
     text.rsplit_once('-').is_some_and(|(name, number)| {
-        let is_name = name
-            .bytes()
-            .all(|byte| byte.is_ascii_lowercase() || byte == b'-');
-        is_name && name.contains('-') && number.parse::<u8>().is_ok()
+        let is_number = matches!(
+            number.as_bytes(),
+            [b'1'..=b'9'] | [b'1'..=b'9', b'0'..=b'9']
+        );
+        is_number && name.contains('-') && name.split('-').all(is_word)
     })
 }
 
@@ -163,6 +176,31 @@ mod tests {
             ("sts.eu-west-1.amazonaws.com.example", false),
         ] {
             assert_eq!(is_sts_host(host), expected, "{host}");
+        }
+    }
+
+    #[test]
+    fn an_untrusted_region_cannot_leave_the_partition() {
+        for (text, known_region, expected) in [
+            ("eu-west-1", "us-east-1", true),
+            ("us-gov-east-1", "us-gov-west-1", true),
+            ("cn-north-1", "cn-northwest-1", true),
+            ("us-gov-east-1", "us-east-1", false),
+            ("cn-north-1", "us-east-1", false),
+            ("eu-west-1", "cn-north-1", false),
+            ("us-isob-east-1", "us-iso-east-1", false),
+            ("s3", "us-east-1", false),
+            ("s3-eu-west-1", "us-east-1", false),
+            ("bucket.eu-west-1", "us-east-1", false),
+            ("eu-west-+1", "us-east-1", false),
+            ("--1", "us-east-1", false),
+            ("", "us-east-1", false),
+        ] {
+            assert_eq!(
+                is_region_in_partition(text, known_region),
+                expected,
+                "{text}"
+            );
         }
     }
 

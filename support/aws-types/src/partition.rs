@@ -1,6 +1,7 @@
 //! The AWS partitions: groups of regions with their own accounts, domains and IAM service.
 
 /// A partition.
+#[derive(PartialEq, Eq)]
 pub(crate) struct Partition {
     region_prefix: &'static str,
     pub domain: &'static str,

@@ -30,13 +30,15 @@ pub const TARGETS: &[super::Target] = &[
 /// 2026-11-23 in Unix seconds, at which the OpenPGP seeds are valid.
 const PGP_NOW: u64 = 1_795_426_400;
 
-/// ARNs and `Authorization` headers have one canonical form, and an AWS profile never takes the key
-/// of the next one. The input is also tried as an AWS response, a label selector and metadata.
+/// ARNs, `Authorization` headers and presigned queries have one canonical form, and an AWS profile
+/// never takes the key of the next one. The input is also tried as an AWS response, a label selector
+/// and metadata.
 fn auth_field(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
 
     assert_idempotent(&text, fuzz::canonical_arn);
     assert_idempotent(&text, fuzz::rewrite_aws_authorization);
+    assert_idempotent(&text, fuzz::rewrite_aws_query);
 
     let extended = format!("{text}\n[other]\naws_access_key_id = OTHER\n");
     assert_eq!(default_access_key(&extended), default_access_key(&text));

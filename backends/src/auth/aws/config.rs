@@ -1,6 +1,9 @@
 //! The AWS client configuration, used to verify logins and to resolve ARNs.
 
-use tenure_core::{request_error::RequestError, types::Secret};
+use tenure_core::{
+    request_error::RequestError,
+    types::{ClusterVersion, Secret},
+};
 
 use crate::{
     Comparison, Content,
@@ -37,10 +40,15 @@ record! {
         iam_endpoint: String = Text.holds(Content::Url), parse(parse_endpoint);
         /// Custom STS endpoint. Defaults to the AWS endpoint.
         #[prost(string, tag = 4)]
-        sts_endpoint: String = Text.holds(Content::Url), parse(parse_endpoint);
-        /// AWS region for STS calls.
+        pub sts_endpoint: String = Text.holds(Content::Url), parse(parse_endpoint);
+        /// AWS region for STS calls, for which logins must be signed. It also selects the AWS
+        /// partition.
         #[prost(string, tag = 5)]
-        sts_region: String = Text, check(check_region);
+        pub sts_region: String = Text, check(check_region);
+        /// Whether to accept logins that are signed for any region of the partition. Each is verified
+        /// in its own region, or at sts_endpoint if that is set.
+        #[prost(bool, tag = 10)]
+        pub use_sts_region_from_client: bool = Bool.since(ClusterVersion::V10);
         /// Value that logins must sign in the X-Vault-AWS-IAM-Server-ID header. This prevents the
         /// replay of requests that were signed for another server.
         #[prost(string, tag = 6)]
@@ -67,9 +75,9 @@ impl ClientConfig {
         Ok(scope.get::<Self>("")?.unwrap_or_default())
     }
 
-    /// Returns the URL of the STS endpoint that verifies logins.
-    pub fn sts_url(&self) -> String {
-        AwsEndpoint::sts(&self.sts_region, &self.sts_endpoint).url
+    /// Returns the configured STS endpoint, or else the global one.
+    pub fn sts(&self) -> AwsEndpoint {
+        AwsEndpoint::sts(&self.sts_region, &self.sts_endpoint)
     }
 
     /// Returns the credentials and endpoints for AWS calls.

@@ -2,10 +2,12 @@
 //! secret key.
 
 mod config;
-pub(crate) mod login;
+mod login;
 mod lookup;
 pub(crate) mod principal;
 mod role;
+pub(crate) mod signature;
+mod signed_request;
 mod sts_role;
 
 #[cfg(test)]
@@ -34,11 +36,6 @@ const UNSUPPORTED_IN_CONFIG: &[Unsupported] = &[
     IDENTITY_TOKEN_TTL,
     AUTOMATED_ROTATION,
     DISABLE_AUTOMATED_ROTATION,
-    Unsupported::rejected(
-        &["use_sts_region_from_client"],
-        "logins are always verified at the configured STS endpoint",
-    )
-    .with_default("false"),
 ];
 const UNSUPPORTED_IN_ROLE: &[Unsupported] = &[
     Unsupported::ignored(&["bound_iam_principal_id", "role_id"]),

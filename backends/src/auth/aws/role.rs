@@ -7,7 +7,7 @@ use tenure_core::{request_error::RequestError, token::ErrorKind};
 
 use super::{
     config::ClientConfig,
-    lookup::{has_access_to, look_up},
+    lookup::{has_access_to, look_up, look_up_cached},
     principal::Principal,
 };
 use crate::{
@@ -105,7 +105,7 @@ impl Role {
         // An assumed-role ARN omits the role's path, so the role must be looked up. Compare the
         // unique IDs too: since the session was issued, the role may have been deleted and another
         // created with the same name.
-        let is_allowed = match look_up(request, client, principal) {
+        let is_allowed = match look_up_cached(request, client, principal, id) {
             Ok(role) => Ok(role
                 .filter(|role| role.get("RoleId") == Some(id))
                 .and_then(|role| role.get("Arn"))

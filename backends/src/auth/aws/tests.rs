@@ -7,10 +7,12 @@ use ::base64::{Engine, engine::general_purpose::STANDARD};
 use tenure_core::types::Secret;
 
 mod accounts;
+mod presigned;
+mod regions;
 
 use super::*;
 use crate::{
-    aws::{AwsCall, AwsOperation, AwsOutcome, AwsValues, SignedRequest},
+    aws::{AwsCall, AwsLookupKey, AwsOperation, AwsOutcome, AwsValues, SignedRequest},
     testing::*,
 };
 
@@ -31,6 +33,8 @@ struct MockAws {
     caller: Rc<RefCell<(String, String)>>,
     ids: Rc<RefCell<Vec<(String, String)>>>,
     forwarded: Rc<RefCell<Vec<SignedRequest>>>,
+    /// The cache key of each lookup.
+    cache_keys: Rc<RefCell<Vec<Option<AwsLookupKey>>>>,
     /// The actions that AWS denies.
     denied: Rc<RefCell<Vec<&'static str>>>,
 }
@@ -54,22 +58,19 @@ impl MockAws {
             AwsOperation::Action(action) if action.name == "GetCallerIdentity" => {
                 values(vec![("Account", "123456789012".to_owned())])
             }
-            AwsOperation::Action(action) if action.name == "AssumeRole" => {
+            AwsOperation::LookUp(lookup) => {
+                self.cache_keys.borrow_mut().push(lookup.cache.clone());
                 let external_id = ("ExternalId".to_owned(), "shared".to_owned());
-                if action.parameters.contains(&external_id) {
-                    values(vec![
-                        ("AccessKeyId", OTHER_ACCOUNT.to_owned()),
-                        ("SecretAccessKey", "s".to_owned()),
-                    ])
-                } else {
-                    rejection("AccessDenied")
+                let account = match &lookup.assume_role {
+                    None => "123456789012",
+                    Some(action) if action.parameters.contains(&external_id) => OTHER_ACCOUNT,
+                    Some(_) => return rejection("AccessDenied"),
+                };
+                if self.denied.borrow().contains(&lookup.action.name) {
+                    return rejection("AccessDenied");
                 }
-            }
-            AwsOperation::Action(action) => {
-                let (parameter, name) = &action.parameters[0];
-                // In this mock, the ID of an assumed role's key is its account.
-                let keys = call.account.keys.as_ref();
-                let account = keys.map_or("123456789012", |keys| keys.id.as_str());
+
+                let (parameter, name) = &lookup.action.parameters[0];
                 let ids = self.ids.borrow();
                 let found = ids
                     .iter()
@@ -84,8 +85,8 @@ impl MockAws {
                 };
                 values(vec![("Arn", arn), (id_name, id)])
             }
-            AwsOperation::AwaitKeyPropagation => {
-                panic!("the auth method must not create access keys")
+            AwsOperation::Action(_) | AwsOperation::AwaitKeyPropagation => {
+                panic!("the auth method must only read from AWS")
             }
         }
     }
@@ -113,8 +114,9 @@ fn login_data(
     signed: &str,
     extra_header: (&str, &str),
 ) -> Value {
+    let credential = "A/20231114/us-east-1/sts/aws4_request";
     let headers = json!({
-        "Authorization": [format!("AWS4-HMAC-SHA256 Credential=a/b, SignedHeaders={signed}, Signature=c")],
+        "Authorization": [format!("AWS4-HMAC-SHA256 Credential={credential}, SignedHeaders={signed}, Signature=c")],
         "X-Amz-Date": "20260101T000000Z",
         "User-Agent": "not signed",
         extra_header.0: extra_header.1,
@@ -128,7 +130,7 @@ fn login_data(
     })
 }
 
-const STS: &str = "https://sts.eu-west-1.amazonaws.com/";
+const STS: &str = "https://sts.us-east-1.amazonaws.com/";
 const GET_CALLER_IDENTITY_BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 
 fn valid_login(role: &str) -> Value {
@@ -296,7 +298,7 @@ fn only_get_caller_identity_is_forwarded() {
         "authorization",
     ];
     assert_eq!(names, expected);
-    assert_eq!(headers[0].1, "sts.eu-west-1.amazonaws.com");
+    assert_eq!(headers[0].1, "sts.us-east-1.amazonaws.com");
 }
 
 #[test]

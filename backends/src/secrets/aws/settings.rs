@@ -28,10 +28,15 @@ pub(crate) fn check_keys(
     Err(RequestError::argument(field.name, problem))
 }
 
+/// Returns whether `text` has the length and the characters that a configured region may have.
+pub(crate) fn has_region_syntax(text: &str) -> bool {
+    let is_valid = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    text.len() <= 64 && text.chars().all(is_valid)
+}
+
 /// Checks a region. It becomes part of host names, so its characters are restricted.
 pub(crate) fn check_region(field: &Field, region: String) -> Result<String, RequestError> {
-    let is_valid = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    if region.len() > 64 || !region.chars().all(is_valid) {
+    if !has_region_syntax(&region) {
         let problem = "must be at most 64 lower-case letters, digits and dashes";
         return Err(RequestError::argument(field.name, problem));
     }

@@ -7,24 +7,25 @@ mod users;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
-
 use tenure_backends::{
     NodeAccess, NodeResource,
     aws::{
-        AwsAccount, AwsAction, AwsCall, AwsCredentialSteps, AwsEndpoint, AwsOperation, AwsOutcome,
-        AwsUserRevocation, AwsValues,
+        AwsAccount, AwsAction, AwsCall, AwsCredentialSteps, AwsEndpoint, AwsKeys, AwsLookup,
+        AwsOperation, AwsOutcome, AwsUserRevocation, AwsValues,
     },
 };
-use tenure_outbound::aws::{keys::CredentialChain, query::AwsError};
-use tokio::time::{Instant, sleep, timeout_at};
+use tenure_outbound::{
+    aws::{keys::CredentialChain, query::AwsError},
+    https::Delivery,
+    retry::{RetryPolicy, Verdict},
+};
+use tokio::time::{Instant, timeout_at};
 
 use self::query::{AwsSession, send_action, verify_identity};
 use super::{
     cloud_driver::CloudDriver,
     driver::{ClusterId, Creation, IsInTime},
 };
-use crate::limits::AWS_NEW_KEYS_POLL_MS;
 
 /// The AWS driver.
 #[derive(Default)]
@@ -65,6 +66,13 @@ impl AwsDriver {
                 AwsOperation::Action(action) => {
                     let session = self.session(&call.account, deadline).await?;
                     send_action(&session, action, deadline).await
+                }
+                AwsOperation::LookUp(lookup) => {
+                    let session = match self.session(&call.account, deadline).await {
+                        Err(error) if lookup.cache.is_some() => Err(missing_credentials(error)),
+                        session => session,
+                    };
+                    look_up(session?, lookup, deadline).await
                 }
                 AwsOperation::AwaitKeyPropagation => {
                     let session = self.session(&call.account, deadline).await?;
@@ -153,17 +161,64 @@ fn failure(error: AwsError) -> AwsOutcome {
     }
 }
 
+/// Converts a failure to obtain the node's credentials into a rejection. AWS may have denied them,
+/// so the failure must not count as an outage, during which an older lookup would be used.
+fn missing_credentials(error: AwsError) -> AwsError {
+    let message = error.into_message();
+    tracing::warn!(problem = message.as_str(), "AWS request failed");
+
+    AwsError::Rejected {
+        status: 403,
+        code: "NoCredentials".to_owned(),
+        message,
+    }
+}
+
+/// Reads an IAM user or role, after assuming a role in its account if there is one.
+async fn look_up(
+    mut session: AwsSession,
+    lookup: &AwsLookup,
+    deadline: Instant,
+) -> Result<AwsValues, AwsError> {
+    if let Some(assume_role) = &lookup.assume_role {
+        let values = send_action(&session, assume_role, deadline).await?;
+        let (Some(id), Some(secret)) = (values.get("AccessKeyId"), values.get("SecretAccessKey"))
+        else {
+            let problem = "the response contains no credentials".to_owned();
+            return Err(AwsError::OutcomeUnknown(problem));
+        };
+        session.keys = AwsKeys::new(id, secret, values.get("SessionToken"));
+    }
+
+    send_action(&session, &lookup.action, deadline).await
+}
+
 /// Waits until newly created access keys have propagated within AWS.
 async fn wait_for_new_keys(session: &AwsSession, deadline: Instant) -> Result<AwsValues, AwsError> {
+    let window = deadline.saturating_duration_since(Instant::now());
+    let policy = RetryPolicy::within(Delivery::Repeatable, u32::MAX, window);
     let action = AwsAction::sts("GetCallerIdentity");
-    loop {
-        let result = send_action(session, &action, deadline).await;
-        let is_key_unknown =
-            matches!(&result, Err(error) if error.has_code("InvalidClientTokenId"));
-        let wait = Duration::from_millis(AWS_NEW_KEYS_POLL_MS);
-        if !is_key_unknown || Instant::now() + wait >= deadline {
-            return result;
-        }
-        sleep(wait).await;
-    }
+
+    send_until_known(session, &action, "InvalidClientTokenId", policy, deadline).await
+}
+
+/// Sends an action that depends on a new user or key. IAM is eventually consistent, so the action is
+/// retried while it fails with `unknown_code`.
+async fn send_until_known(
+    session: &AwsSession,
+    action: &AwsAction,
+    unknown_code: &str,
+    policy: RetryPolicy<'_>,
+    deadline: Instant,
+) -> Result<AwsValues, AwsError> {
+    let attempt = || async {
+        let result = send_action(session, action, deadline).await;
+        let verdict = match &result {
+            Err(error) if error.has_code(unknown_code) => Verdict::NoEffect(None),
+            _ => Verdict::Final,
+        };
+        (result, verdict)
+    };
+
+    policy.run(attempt).await
 }

@@ -2,23 +2,23 @@
 //! responses.
 
 use tenure_backends::{
-    aws::{AwsAccount, AwsAction, AwsEndpoint, AwsKeys, AwsService, AwsValues, SignedRequest},
+    aws::{
+        AwsAccount, AwsAction, AwsEndpoint, AwsKeys, AwsService, AwsValues, SignedParameters,
+        SignedRequest,
+    },
     external_call::HttpsRequest,
 };
 use tenure_outbound::{
     aws::{
-        query::{AwsError, FORM_CONTENT_TYPE, encode_form, parse_response},
+        query::{AwsError, FORM_CONTENT_TYPE, encode_form, send},
         signature,
     },
-    retry::Backoff,
+    https::Delivery,
 };
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use crate::{
-    effects::https::{Delivery, EgressPolicy, request, request_timeout},
-    limits::AWS_LIST_PAGES_MAX,
-};
+use crate::limits::AWS_LIST_PAGES_MAX;
 
 /// An account with its resolved credentials and endpoints.
 pub(super) struct AwsSession {
@@ -57,7 +57,7 @@ pub(super) async fn send_action(
     Err(AwsError::OutcomeUnknown(problem))
 }
 
-/// Sends a client's signed `GetCallerIdentity` request to STS. It always goes to the configured
+/// Sends a client's signed `GetCallerIdentity` request to STS. It always goes to the account's
 /// endpoint, whatever host it was signed for.
 pub(super) async fn verify_identity(
     account: &AwsAccount,
@@ -66,48 +66,45 @@ pub(super) async fn verify_identity(
     deadline: Instant,
 ) -> Result<AwsValues, AwsError> {
     let sts = AwsEndpoint::sts(&account.sts_region, &account.sts_endpoint);
+    let (method, url, body) = match &signed.parameters {
+        SignedParameters::Body(body) => ("POST", sts.url, body.as_str()),
+        SignedParameters::Query(query) => {
+            let pairs = query
+                .iter()
+                .map(|(name, value)| (*name, value.expose().as_str()));
+            let base_url = sts.url.trim_end_matches('/');
+            ("GET", format!("{base_url}/?{}", *encode_form(pairs)), "")
+        }
+    };
+
     let headers = signed
         .headers
         .iter()
         .map(|(name, value)| (name.clone(), Zeroizing::new(value.expose().clone())));
     let request = HttpsRequest {
-        method: "POST",
-        url: sts.url,
+        method,
+        url,
         headers: headers.collect(),
-        body: Zeroizing::new(signed.body.clone().into_bytes()),
+        body: Zeroizing::new(body.as_bytes().to_vec()),
         ca_certs: ca_certs.to_owned(),
     };
-    send(
+    let mut result = send(
         &request,
         Delivery::Repeatable,
         account.retries_max,
         deadline,
     )
-    .await
-}
+    .await;
 
-/// Sends a request, and retries it after a transient failure. A request that is not repeatable is
-/// retried only if it had no effect.
-async fn send(
-    outgoing: &HttpsRequest,
-    delivery: Delivery,
-    retries_max: u32,
-    deadline: Instant,
-) -> Result<AwsValues, AwsError> {
-    let is_retryable = |error: &AwsError| {
-        error.is_transient() && (delivery == Delivery::Repeatable || !error.may_have_succeeded())
-    };
-    let mut backoff = Backoff::new(retries_max, deadline);
-    loop {
-        let timeout = request_timeout(deadline);
-        let result = match request(outgoing, EgressPolicy::AllowHttp, delivery, timeout).await {
-            Ok((status, body)) => parse_response(status, &body),
-            Err(error) => Err(error.into()),
-        };
-        if !result.as_ref().is_err_and(is_retryable) || !backoff.wait().await {
-            return result;
-        }
+    // The message of an outage is logged, and a gateway's error page may quote the presigned URL.
+    if result.as_ref().is_err_and(AwsError::is_transient)
+        && let Err(AwsError::Rejected {
+            status, message, ..
+        }) = &mut result
+    {
+        *message = format!("status {status}");
     }
+    result
 }
 
 /// Returns the signed request for an action, and whether it may be repeated.

@@ -1,13 +1,13 @@
 //! Tests AWS calls and IAM user management against local mock servers.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use tenure_backends::aws::{AwsKeys, SignedRequest};
+use tenure_backends::aws::{AwsLookupKey, SignedParameters, SignedRequest};
 use tenure_core::{
     barrier::{Barrier, Keyring},
     state::View,
     testing::{MemoryStore, TestRandom},
-    types::UnixMillis,
+    types::{MountId, Secret, UnixMillis},
 };
 use tenure_outbound::aws::query::{encode_form, parse_response};
 
@@ -195,7 +195,7 @@ async fn an_sts_outage_is_retried_and_is_not_a_rejection() {
             account: account(&url),
             operation: AwsOperation::VerifyIdentity(SignedRequest {
                 headers: Vec::new(),
-                body: String::new(),
+                parameters: SignedParameters::Body(String::new()),
             }),
         };
         let outcome = match driver().call(&call, deadline()).await {
@@ -208,6 +208,100 @@ async fn an_sts_outage_is_retried_and_is_not_a_rejection() {
             (expected, request_count)
         );
     }
+}
+
+#[tokio::test]
+async fn a_presigned_request_goes_to_the_endpoint_and_stays_out_of_errors() {
+    let error_page =
+        &["<R><Error><Code>ServiceFailure</Code><Message>/?T=canary</Message></Error></R>"];
+    let (url, received) = respond_in_turn(error_page).await;
+    let secret = |text: &str| Secret::new(text.to_owned());
+    let call = AwsCall {
+        account: AwsAccount {
+            sts_region: "eu-west-1".to_owned(),
+            retries_max: 0,
+            ..account(&url)
+        },
+        operation: AwsOperation::VerifyIdentity(SignedRequest {
+            headers: vec![("host".to_owned(), secret("sts.test"))],
+            parameters: SignedParameters::Query(vec![("T", secret("canary+&Action=x"))]),
+        }),
+    };
+
+    let AwsOutcome::Unreachable(problem) = driver().call(&call, deadline()).await else {
+        panic!("expected an outage");
+    };
+
+    assert_eq!(problem, "ServiceFailure: status 500");
+    let request = received.lock().await.remove(0);
+    assert!(
+        request.starts_with("get /?t=canary%2b%26action%3dx http/1.1"),
+        "{request}"
+    );
+    assert!(request.contains("host: sts.test"), "{request}");
+}
+
+#[tokio::test]
+async fn a_lookup_in_another_account_is_signed_by_the_assumed_role() {
+    let (url, received) = respond_in_turn(&[
+        "<R><AccessKeyId>ASSUMED</AccessKeyId><SecretAccessKey>S</SecretAccessKey></R>",
+        "<R><RoleId>R</RoleId></R>",
+    ])
+    .await;
+    let call = AwsCall {
+        account: account(&url),
+        operation: AwsOperation::LookUp(AwsLookup {
+            assume_role: Some(AwsAction::sts("AssumeRole")),
+            action: AwsAction::iam("GetRole"),
+            cache: None,
+        }),
+    };
+
+    let outcome = driver().call(&call, deadline()).await;
+
+    assert!(matches!(outcome, AwsOutcome::Done(role) if role.get("RoleId") == Some("R")));
+    assert!(received.lock().await[1].contains("credential=assumed/"));
+}
+
+#[tokio::test]
+async fn a_cached_lookup_without_credentials_is_not_an_outage() {
+    let call = AwsCall {
+        account: AwsAccount {
+            node: None,
+            keys: None,
+            ..account(&mock_server(|_| "").await.0)
+        },
+        operation: AwsOperation::LookUp(AwsLookup {
+            assume_role: None,
+            action: AwsAction::iam("GetRole"),
+            cache: Some(AwsLookupKey {
+                mount: MountId::from_slice(&[1; 16]).unwrap(),
+                unique_id: "R".to_owned(),
+                config_revisions: [None; 2],
+            }),
+        }),
+    };
+
+    let outcome = driver().call(&call, deadline()).await;
+
+    assert!(matches!(outcome, AwsOutcome::Refused { .. }));
+}
+
+#[tokio::test]
+async fn a_new_key_is_awaited() {
+    let unknown_at_first = &[
+        "<R><Error><Code>InvalidClientTokenId</Code></Error></R>",
+        "<R/>",
+    ];
+    let call = AwsCall {
+        account: account(&respond_in_turn(unknown_at_first).await.0),
+        operation: AwsOperation::AwaitKeyPropagation,
+    };
+
+    assert!(matches!(
+        driver().call(&call, deadline()).await,
+        AwsOutcome::Done(_)
+    ));
 }
 
 #[tokio::test]

@@ -1,15 +1,18 @@
 //! Creates IAM users, and deletes them with everything attached to them.
 
 use futures_util::{StreamExt, stream};
-use tenure_backends::aws::{AwsAction, AwsCredentialSteps, AwsUserRevocation, AwsValues};
+use tenure_backends::aws::{
+    AwsAction, AwsCredentialSteps, AwsUserRevocation, AwsValues, NO_SUCH_ENTITY,
+};
 use tenure_core::lease::credential::ChangeOutcome;
-use tenure_outbound::{aws::query::AwsError, retry::Backoff};
+use tenure_outbound::{aws::query::AwsError, https::Delivery, retry::RetryPolicy};
 use tokio::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
 use super::{
     AwsDriver,
     query::{AwsSession, send_action},
+    send_until_known,
 };
 use crate::{
     effects::{
@@ -106,15 +109,15 @@ impl AwsDriver {
                 return (CreationResult::Unreachable(problem), created);
             }
 
-            let mut backoff = Backoff::new(AWS_NEW_USER_RETRIES, deadline);
-            let result = loop {
-                let result = send_action(&session, action, deadline).await;
-                // IAM is eventually consistent, so it may not find the user that it just created.
-                let is_early = last_response.is_some() && result.as_ref().is_err_and(is_missing);
-                if !is_early || !backoff.wait().await || !is_in_time() {
-                    break result;
-                }
+            // Only the actions after the first depend on the new user.
+            let retries = if last_response.is_some() {
+                AWS_NEW_USER_RETRIES
+            } else {
+                0
             };
+            let policy =
+                RetryPolicy::new(Delivery::AtMostOnce, retries, deadline).only_while(is_in_time);
+            let result = send_until_known(&session, action, NO_SUCH_ENTITY, policy, deadline).await;
 
             match result {
                 Ok(values) => (created, last_response) = (ChangeOutcome::Finished, Some(values)),
@@ -206,7 +209,7 @@ async fn delete_user(
 }
 
 fn is_missing(error: &AwsError) -> bool {
-    error.has_code("NoSuchEntity")
+    error.has_code(NO_SUCH_ENTITY)
 }
 
 async fn remove_attachments(

@@ -140,6 +140,40 @@ fn principals_of_other_accounts_are_looked_up_through_a_role() {
 }
 
 #[test]
+fn only_logins_and_renewals_use_the_cache_and_only_until_the_configuration_changes() {
+    let (mut cluster, aws) = new_cluster();
+    let account = "arn:aws:iam::123456789012";
+    let arns = [
+        format!("{account}:user/ann"),
+        format!("{account}:role/apps/*"),
+    ];
+    let role = json!({"bound_iam_principal_arn": arns});
+    cluster.write("auth/aws/role/r", role).unwrap();
+    let last_key = || aws.cache_keys.borrow_mut().pop().unwrap();
+    assert!(last_key().is_none());
+
+    let session = "arn:aws:sts::123456789012:assumed-role/web/i-0";
+    *aws.caller.borrow_mut() = (session.to_owned(), "AROA1:i-0".to_owned());
+    let token = cluster.log_in(LOGIN, valid_login("r")).unwrap();
+    let mut key = last_key().unwrap();
+    assert_eq!(key.unique_id, "AROA1");
+    cluster.renew(&token.id).unwrap();
+    assert!(last_key().unwrap() == key);
+
+    let sts_role = json!({"sts_role": format!("{account}:role/lookup")});
+    for (path, data) in [
+        ("auth/aws/config/client", json!({})),
+        ("auth/aws/config/client", json!({})),
+        ("auth/aws/config/sts/123456789012", sts_role),
+    ] {
+        cluster.write(path, data).unwrap();
+        let _ = cluster.renew(&token.id);
+        let previous = std::mem::replace(&mut key, last_key().unwrap());
+        assert!(previous != key, "{path}");
+    }
+}
+
+#[test]
 fn sts_role_must_be_in_its_account() {
     let mut cluster = with_foreign_caller();
     for arn in [
@@ -169,7 +203,7 @@ fn sdk_headers_fips_hosts_and_configured_headers_are_accepted() {
     }
     let login = login_data(
         "r",
-        "https://sts-fips.us-east-2.api.aws/",
+        "https://sts-fips.us-east-1.api.aws/",
         GET_CALLER_IDENTITY_BODY,
         "amz-sdk-invocation-id;amz-sdk-request;host;x-amz-date;x-amz-own",
         ("Amz-Sdk-Request", "attempt=1"),
