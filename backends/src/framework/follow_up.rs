@@ -89,8 +89,13 @@ pub enum FollowUp {
     /// Closes a connection's sessions. They are reopened on demand.
     Reset(ConnectionKey),
     /// Runs the mount's periodic task now instead of within the next minute.
-    Periodic(MountId),
-    /// Like `Periodic`, but the response waits only briefly for the task.
+    Periodic {
+        /// The mount.
+        mount: MountId,
+        /// A warning for the write's response, in case the task fails or does not finish in time.
+        warning: String,
+    },
+    /// Like `Periodic`, but the response waits only briefly for the task, and gets no warning.
     StartPeriodic(MountId),
 }
 

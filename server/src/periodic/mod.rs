@@ -7,6 +7,7 @@ mod task;
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use tenure_backends::periodic_backends;
 use tenure_core::{
     mount,
@@ -28,15 +29,16 @@ pub fn start(state: State, credentials: Arc<CredentialManager>, deactivated: Can
 
         schedule::run(
             || list_mounts(&state),
-            |mount| run_mount(&state, &credentials, &slots, mount),
+            |mount| run_mount(&state, &credentials, &slots, mount).map(drop),
         )
         .await;
     }));
 }
 
 /// Runs a mount's periodic task immediately, without waiting for the scheduled tasks' slots.
-pub async fn run_now(state: &State, credentials: &CredentialManager, mount: MountId) {
-    run_mount(state, credentials, &Slots::new(), mount).await;
+/// Returns whether it succeeded.
+pub async fn run_now(state: &State, credentials: &CredentialManager, mount: MountId) -> bool {
+    run_mount(state, credentials, &Slots::new(), mount).await
 }
 
 async fn list_mounts(state: &State) -> Vec<MountId> {
@@ -51,7 +53,13 @@ async fn list_mounts(state: &State) -> Vec<MountId> {
     })
 }
 
-async fn run_mount(state: &State, credentials: &CredentialManager, slots: &Slots, mount: MountId) {
+/// Returns whether the task succeeded.
+async fn run_mount(
+    state: &State,
+    credentials: &CredentialManager,
+    slots: &Slots,
+    mount: MountId,
+) -> bool {
     let task = MountTask {
         state,
         drivers: &credentials.drivers,
@@ -60,7 +68,8 @@ async fn run_mount(state: &State, credentials: &CredentialManager, slots: &Slots
         mount,
     };
 
-    if let Err(error) = task.run().await {
+    let result = task.run().await;
+    if let Err(error) = &result {
         tracing::warn!(
             reason = error.reason,
             mount_id = %mount,
@@ -68,6 +77,7 @@ async fn run_mount(state: &State, credentials: &CredentialManager, slots: &Slots
             "periodic mount task failed; retrying in one minute"
         );
     }
+    result.is_ok()
 }
 
 /// Returns the first name in the path of a mount's namespace. It is empty for the root.

@@ -19,6 +19,7 @@ use tenure_core::{
     types::{MountId, Namespace, UnixMillis, limits::CLEANUP_ROWS_MAX},
 };
 use tenure_edge::listen::Applied;
+use tenure_proto::v1;
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout_at},
@@ -111,9 +112,12 @@ impl Pipeline {
                 }
                 Ok(response)
             }
-            FollowUp::Periodic(mount) => {
-                self.run_periodic(mount, context.deadline, context).await;
-                Ok(response)
+            FollowUp::Periodic { mount, warning } => {
+                if self.run_periodic(mount, context.deadline, context).await {
+                    Ok(response)
+                } else {
+                    Ok(with_warning(response, warning))
+                }
             }
             FollowUp::StartPeriodic(mount) => {
                 let until = Instant::now() + PERIODIC_WAIT;
@@ -136,8 +140,8 @@ impl Pipeline {
     }
 
     /// Starts a mount's periodic task, and waits for it until `until` or shortly before the call's
-    /// deadline.
-    async fn run_periodic(&self, mount: MountId, until: Instant, context: &Context) {
+    /// deadline. Returns whether it has succeeded by then.
+    async fn run_periodic(&self, mount: MountId, until: Instant, context: &Context) -> bool {
         let state = self.state.clone();
         let credentials = Arc::clone(&self.external_work.credentials);
         let task =
@@ -148,8 +152,18 @@ impl Pipeline {
             .checked_sub(margin)
             .unwrap_or(context.deadline);
         // The transaction has committed, whatever the result of this task.
-        let _ = timeout_at(until.min(latest), task).await;
+        matches!(timeout_at(until.min(latest), task).await, Ok(Ok(true)))
     }
+}
+
+/// Adds a warning to the response to a write, unless it is wrapped.
+fn with_warning(response: CallResponse, warning: String) -> CallResponse {
+    let Some(mut written) = response.message::<v1::WriteResponse>().cloned() else {
+        return response;
+    };
+
+    written.warnings.push(warning);
+    CallResponse::new(written)
 }
 
 /// The creation of one external credential.

@@ -4,6 +4,7 @@ use tenure_core::request_error::RequestError;
 
 use super::{
     creds,
+    replaced_key::ReplacedKey,
     rotation::RotationIntent,
     settings,
     stored_config::{LeaseConfig, RootConfig},
@@ -43,17 +44,23 @@ pub(super) fn write_root(request: &mut Request<'_>) -> Result<Reply, RequestErro
         creds::check_template(fields.username_template.name, root.template(), request)?;
     }
 
+    let endpoints = [fields.iam_endpoint, fields.sts_endpoint];
+    let without_effect = [fields.sts_fallback_endpoints, fields.sts_fallback_regions];
+    let mut warnings = settings::warnings(request, &endpoints, &without_effect)?;
+
     if root.access_key != old_key {
         check_account(request, &root)?;
         // An unfinished rotation concerned the previous key, so its intent record is obsolete.
         request.delete::<RotationIntent>("");
+
+        // The new key may be unable to list the keys of the previous key's user.
+        let replaced = request.get::<ReplacedKey>("")?;
+        warnings.extend(replaced.map(|replaced| replaced.unconfirmed_warning()));
     }
 
     request.put("", &root)?;
-    let endpoints = [fields.iam_endpoint, fields.sts_endpoint];
-    let without_effect = [fields.sts_fallback_endpoints, fields.sts_fallback_regions];
     Ok(Reply {
-        warnings: settings::warnings(request, &endpoints, &without_effect)?,
+        warnings,
         ..Reply::default()
     })
 }

@@ -8,7 +8,7 @@ use tenure_core::{
     lease::credential::{self, NewCredential, RoleTtls},
     request_error::RequestError,
     state::{CredentialQueue, CredentialRecord, Credentials, ReadError, Table},
-    types::{Path, Secret, Ttl, TtlRequest},
+    types::{Path, Secret, Ttl, TtlRequest, UnixMillis},
 };
 
 use super::{
@@ -22,7 +22,9 @@ use crate::{
     errors::external_unreachable,
     fields::{Field, FieldKind},
     hooks::{self, CredentialRevocation},
-    limits::{AWS_STS_TTL_S_DEFAULT, AWS_STS_TTL_S_MIN, AWS_USER_CREATION_GRACE_MS},
+    limits::{
+        AWS_CLOCK_SKEW_MS_MAX, AWS_STS_TTL_S_DEFAULT, AWS_STS_TTL_S_MIN, AWS_USER_CREATION_GRACE_MS,
+    },
     name_template,
     request::{Request, Scope},
     secrets::settings::optional_ttl,
@@ -315,15 +317,39 @@ fn issue_session(
         account: root.account(request),
         operation: AwsOperation::Action(action),
     })?;
-    let keys = session_json(values, ttl)
+    let lifetime = remaining_lifetime(values, request.context.now)?.min(ttl);
+    let keys = session_json(values, lifetime)
         .ok_or_else(|| external_unreachable("the response contains no credentials"))?;
 
-    let granted = request.issue_fixed_lease(path, ttl)?;
+    let granted = request.issue_fixed_lease(path, lifetime)?;
+    let mut warnings = granted.warnings;
+    if lifetime.as_millis() + AWS_CLOCK_SKEW_MS_MAX < ttl.as_millis() {
+        warnings.push(format!(
+            "the credentials expire in {} seconds, so the lease is shortened",
+            lifetime.as_seconds()
+        ));
+    }
+
     Ok(Reply {
-        warnings: granted.warnings,
+        warnings,
         lease: Some(granted.info),
         ..Reply::json(keys.to_string())
     })
+}
+
+/// Returns the time until temporary credentials expire. STS can grant less than was requested
+/// without an error, as it does for an account's root user.
+fn remaining_lifetime(values: &AwsValues, now: UnixMillis) -> Result<Ttl, RequestError> {
+    let expires_at = values.get("Expiration").and_then(UnixMillis::from_rfc3339);
+    let expires_at = expires_at
+        .ok_or_else(|| external_unreachable("the response contains no valid expiry time"))?;
+
+    let remaining = expires_at.remaining(now);
+    if remaining.is_zero() {
+        let problem = "STS returned credentials that have already expired; check the node's clock";
+        return Err(external_unreachable(problem));
+    }
+    Ok(remaining)
 }
 
 fn session_json(values: &AwsValues, ttl: Ttl) -> Option<Value> {

@@ -1,8 +1,10 @@
 //! The AWS secrets engine: issues leased AWS credentials, either as new IAM users or as temporary
 //! STS credentials.
 
+mod access_keys;
 mod config;
 mod creds;
+mod replaced_key;
 mod role;
 mod rotation;
 pub(crate) mod settings;

@@ -5,18 +5,18 @@
 
 use serde_json::json;
 use tenure_core::{
-    random::push_base62,
-    request_error::RequestError,
-    state::ExpirationHolds,
-    types::{Secret, UnixMillis},
+    random::push_base62, request_error::RequestError, state::ExpirationHolds, types::UnixMillis,
 };
 
-use super::stored_config::RootConfig;
+use super::{
+    access_keys::{AccessKey, action_call, delete_key, list_own_keys},
+    replaced_key::ReplacedKey,
+    stored_config::RootConfig,
+};
 use crate::{
-    aws::{AwsAccount, AwsAction, AwsCall, AwsKeys, AwsOperation, AwsOutcome},
+    aws::{AwsAction, AwsCall, AwsOperation},
     backend::Reply,
-    errors::{UNREACHABLE, external_rejection, external_unreachable},
-    external_call::{ExternalCall, ExternalResult},
+    errors::external_unreachable,
     follow_up::FollowUp,
     limits::{AWS_CLOCK_SKEW_MS_MAX, AWS_ROTATION_MS_MAX},
     records::Record,
@@ -45,13 +45,6 @@ pub(super) struct RotationIntent {
     orphaned: Vec<String>,
 }
 
-/// An IAM access key.
-struct AccessKey {
-    id: String,
-    /// When AWS created the key.
-    created: Option<UnixMillis>,
-}
-
 impl RotationIntent {
     /// Returns whether this or an earlier interrupted rotation created the key, so that its secret
     /// is unknown. A key created at any other time belongs to someone else.
@@ -69,91 +62,6 @@ impl Record for RotationIntent {
     const KIND: u8 = 3;
 }
 
-/// A replaced key that is waiting to be deleted.
-#[derive(Clone, PartialEq, prost::Message)]
-#[prost(skip_debug)]
-struct ReplacedKey {
-    #[prost(string, tag = "1")]
-    user: String,
-    #[prost(string, tag = "2")]
-    access_key: String,
-    #[prost(string, tag = "3")]
-    secret_key: String,
-}
-
-impl Record for ReplacedKey {
-    const KIND: u8 = 4;
-}
-
-fn action_call(account: &AwsAccount, action: AwsAction) -> AwsCall {
-    AwsCall {
-        account: account.clone(),
-        operation: AwsOperation::Action(action),
-    }
-}
-
-/// Returns the IAM user that owns the account's credentials, and all of the user's keys.
-fn list_own_keys(
-    request: &Request<'_>,
-    account: &AwsAccount,
-) -> Result<(String, Vec<AccessKey>), RequestError> {
-    let values = request.call_aws(action_call(account, AwsAction::iam("ListAccessKeys")))?;
-    let user = values.get("UserName").unwrap_or_default().to_owned();
-    let mut created = values.all("CreateDate").map(UnixMillis::from_rfc3339);
-    let keys = values.all("AccessKeyId").map(|id| AccessKey {
-        id: id.to_owned(),
-        created: created.next().flatten(),
-    });
-    Ok((user, keys.collect()))
-}
-
-/// Deletes an access key. Succeeds if the key does not exist.
-fn delete_key(
-    request: &Request<'_>,
-    account: &AwsAccount,
-    user: &str,
-    id: &str,
-) -> Result<(), RequestError> {
-    let delete = AwsAction::iam("DeleteAccessKey").with("UserName", user);
-    let external_call = ExternalCall::Aws(Box::new(action_call(
-        account,
-        delete.with("AccessKeyId", id),
-    )));
-
-    match request.call_external(external_call)? {
-        ExternalResult::Aws(AwsOutcome::Done(_)) => Ok(()),
-        // When a key deletes itself, a retry fails because the key is no longer valid.
-        ExternalResult::Aws(AwsOutcome::Refused { code, .. })
-            if ["NoSuchEntity", "InvalidClientTokenId"].contains(&code.as_str()) =>
-        {
-            Ok(())
-        }
-        ExternalResult::Aws(AwsOutcome::Refused { code, message }) => {
-            Err(external_rejection(&format!("{code}: {message}")))
-        }
-        ExternalResult::Aws(AwsOutcome::Unreachable(problem)) => Err(external_unreachable(problem)),
-        _ => Err(UNREACHABLE),
-    }
-}
-
-/// Deletes a replaced key using its own credentials, which works regardless of the current
-/// `config/root`.
-fn delete_replaced(
-    request: &Request<'_>,
-    root: &RootConfig,
-    replaced: &ReplacedKey,
-) -> Result<(), RequestError> {
-    let account = AwsAccount {
-        keys: Some(AwsKeys {
-            id: replaced.access_key.clone(),
-            secret: Secret::new(replaced.secret_key.clone()),
-            session_token: None,
-        }),
-        ..root.account(request)
-    };
-    delete_key(request, &account, &replaced.user, &replaced.access_key)
-}
-
 pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let root = RootConfig::load(request)?;
     if root.access_key.is_empty() {
@@ -163,11 +71,15 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
 
     let account = root.account(request);
-    if let Some(replaced) = request.get::<ReplacedKey>("")? {
-        delete_replaced(request, &root, &replaced)?;
+    let (user, mut keys) = list_own_keys(request, &account)?;
+    let mut warnings = Vec::new();
+    if let Some(replaced) = request.get::<ReplacedKey>("")?
+        && replaced.access_key != root.access_key
+    {
+        warnings.extend(replaced.delete(request, &root)?);
+        keys.retain(|key| key.id != replaced.access_key);
     }
 
-    let (user, keys) = list_own_keys(request, &account)?;
     if user.is_empty() || !keys.iter().any(|key| key.id == root.access_key) {
         return Err(RequestError::invalid(
             "the access key in config/root does not belong to an IAM user",
@@ -240,16 +152,27 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.put("", &replaced)?;
     request.delete::<RotationIntent>("");
 
-    // Delete the old key right away. If AWS is unreachable, the periodic task retries every minute.
-    request.follow_up(FollowUp::Periodic(request.mount.id));
-    Ok(Reply::json(json!({ "access_key": id }).to_string()))
+    // Delete the old key right away. The periodic task retries every minute until it is gone.
+    request.follow_up(FollowUp::Periodic {
+        mount: request.mount.id,
+        warning: replaced.unconfirmed_warning(),
+    });
+    Ok(Reply {
+        warnings,
+        ..Reply::json(json!({ "access_key": id }).to_string())
+    })
 }
 
 /// Deletes replaced keys, and keys orphaned by an interrupted rotation.
 pub(super) fn tidy(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let root = RootConfig::load(request)?;
     if let Some(replaced) = request.get::<ReplacedKey>("")? {
-        delete_replaced(request, &root, &replaced)?;
+        // An operator who has configured the old key again must not be locked out.
+        if replaced.access_key != root.access_key
+            && let Some(warning) = replaced.delete(request, &root)?
+        {
+            request.log_warning(warning);
+        }
         request.delete::<ReplacedKey>("");
     }
 

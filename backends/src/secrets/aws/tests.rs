@@ -10,6 +10,9 @@ use tenure_core::{
     types::{Secret, Ttl},
 };
 
+mod replaced_key;
+mod session_expiry;
+
 use super::*;
 use crate::{
     CredentialRevocation, Reply,
@@ -376,6 +379,7 @@ fn temporary_credentials_take_one_sts_call() {
             ("AccessKeyId", "A"),
             ("SecretAccessKey", "S"),
             ("SessionToken", "T"),
+            ("Expiration", "2023-11-15T00:13:20Z"),
         ])
     });
     let role =

@@ -85,8 +85,10 @@ fn a_role_is_assumed_and_the_root_key_replaced() {
         let response =
             http.request("POST", "aws/sts/session", r#"{"ttl":"20m"}"#).await?.must_be(200)?;
         let (credentials, lease) = parse_credentials(&response)?;
+        // The lease covers the credentials' remaining time, in whole seconds.
+        let seconds = response.json()["lease_duration"].as_u64().unwrap_or_default();
         ensure!(
-            response.json()["lease_duration"] == 1200 && lease.starts_with("aws/sts/session/"),
+            (1140..=1200).contains(&seconds) && lease.starts_with("aws/sts/session/"),
             "{response:?}"
         );
         let caller_arn =
