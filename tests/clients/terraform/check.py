@@ -41,6 +41,7 @@ NOT_IMPORTABLE = PKI_ACTIONS | {
     "vault_identity_group_member_group_ids",
     "vault_identity_group_policies",
     "vault_identity_oidc",
+    "vault_identity_oidc_key_allowed_client_id",
     "vault_mount.kv_v2_alias",
     "vault_pki_secret_backend_key",
     "vault_transit_secret_cache_config",
@@ -70,6 +71,7 @@ NOT_UPDATABLE = PKI_ACTIONS | {
     "vault_approle_auth_backend_role_secret_id",
     "vault_audit",
     "vault_aws_auth_backend_login",
+    "vault_identity_oidc_key_allowed_client_id",
     "vault_ssh_secret_backend_ca",
     "vault_token",
 }
@@ -85,6 +87,8 @@ LISTS = [
     "auth/token/roles?list=true",
     "identity/entity/name/team/app",
     "identity/group/name?list=true",
+    "identity/mfa/login-enforcement?list=true",
+    "identity/mfa/method/totp?list=true",
     "identity/oidc/key?list=true",
     "identity/oidc/role?list=true",
 ]

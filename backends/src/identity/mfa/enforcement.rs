@@ -74,6 +74,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
             "name",
             "namespace_id",
             "namespace_path",
+            "uuid",
         ])],
         ..Endpoint::new(
             Verb::Write,

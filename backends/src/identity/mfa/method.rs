@@ -35,7 +35,8 @@ const UNSUPPORTED: &[Unsupported] = &[
     )
     .with_default("false"),
     Unsupported::rejected(&["name"], "use method_name"),
-    Unsupported::ignored(&["id", "namespace_id", "namespace_path", "type"]),
+    // Terraform's provider sends the ID back as `uuid`.
+    Unsupported::ignored(&["id", "namespace_id", "namespace_path", "type", "uuid"]),
 ];
 
 const WRITE: Endpoint = Endpoint {

@@ -9,6 +9,7 @@ resource "vault_aws_auth_backend_client" "aws" {
   iam_endpoint               = var.aws_url
   sts_endpoint               = var.aws_url
   sts_region                 = "us-east-1"
+  use_sts_region_from_client = var.updated
   iam_server_id_header_value = var.aws_login.server_id
   allowed_sts_header_values  = ["X-Trace"]
   max_retries                = var.updated ? 2 : 1

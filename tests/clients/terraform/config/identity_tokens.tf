@@ -23,3 +23,15 @@ resource "vault_identity_oidc_role" "generated" {
   key  = "default"
   ttl  = var.updated ? 3600 : null
 }
+
+# A key's client IDs must be managed either in the key or in separate resources.
+resource "vault_identity_oidc_key" "partners" {
+  name            = "partners"
+  algorithm       = "ES256"
+  rotation_period = var.updated ? 43200 : 86400
+}
+
+resource "vault_identity_oidc_key_allowed_client_id" "partner" {
+  key_name          = vault_identity_oidc_key.partners.name
+  allowed_client_id = "partner"
+}
