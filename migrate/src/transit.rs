@@ -197,13 +197,20 @@ async fn restore(
     }
 }
 
-/// Edits the backup as text, because its numbers are too large for a JSON value.
+/// Removes the restriction from a backup, and the rotation period that it kept from taking effect.
+/// The backup is edited as text, because its numbers are too large for a JSON value.
 fn with_rotation_allowed(backup: &str) -> Option<Zeroizing<String>> {
+    const PERIOD: &str = r#""auto_rotate_period":"#;
+
     let json = Zeroizing::new(STANDARD.decode(backup).ok()?);
     let json = Zeroizing::new(str::from_utf8(&json).ok()?.replace(
         r#""AllowImportedKeyRotation":false"#,
         r#""AllowImportedKeyRotation":true"#,
     ));
+
+    let (before, after) = json.split_once(PERIOD)?;
+    let after = after.trim_start_matches(|c: char| c.is_ascii_digit());
+    let json = Zeroizing::new([before, PERIOD, "0", after].concat());
 
     Some(Zeroizing::new(STANDARD.encode(json.as_bytes())))
 }
@@ -221,7 +228,7 @@ fn report_lost_restriction(migration: &Migration, name: &str) {
     migration.differs(
         name,
         "The source refuses to rotate this imported key, but a copy from before cluster version \
-         10 can be rotated, also by its auto_rotate_period.",
+         10 can be rotated.",
         &format!(
             "Upgrade every node, run `{RAISE_COMMAND}`, and run the migration again with \
              -overwrite-path=PATH."
@@ -318,7 +325,13 @@ impl Key {
             }
         }
 
-        Ok(Self { info, versions })
+        let mut key = Self { info, versions };
+        // The period has no effect here, but would rotate a copy that lacks the restriction.
+        if !key.allows_rotation() {
+            key.info.remove("auto_rotate_period");
+        }
+
+        Ok(key)
     }
 
     fn number(&self, field: &str) -> u64 {
@@ -415,7 +428,7 @@ impl Key {
             );
         }
 
-        if is_set(&self.info, "auto_rotate_period") && self.allows_rotation() {
+        if is_set(&self.info, "auto_rotate_period") {
             migration.differs(
                 name,
                 "Both servers now rotate the key, so later versions with the same number differ.",

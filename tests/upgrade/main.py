@@ -13,6 +13,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "launcher"))
 import below_minimum
+import imported_keys
 from launcher import CheckFailed
 from releases import Release
 from rolling_upgrade import RollingUpgrade
@@ -39,6 +40,11 @@ def main() -> int:
 
         print(f"ok: {cluster.workload.acknowledged} acknowledged writes, {cluster.checks} checks", flush=True)
         shutil.rmtree(directory)
+
+    if release.cluster_version == 9:
+        with tempfile.TemporaryDirectory(prefix="tenure-upgrade-") as home:
+            imported_keys.run(Path(home), old, new)
+        print("ok: imported transit keys", flush=True)
 
     return 0
 
