@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 use tenure_backends::secrets::transit::key_wrap::{self, OaepHash};
 use tenure_client::{Client, proto::WriteRequest};
-use tenure_core::types::text::decode_base64;
+use tenure_core::types::text;
 use zeroize::Zeroizing;
 
 use super::{
@@ -21,9 +21,13 @@ use crate::{
 };
 
 const HELP: &str = "KEY is the base64 encoding of a symmetric key's raw bytes, or of a private key \
-     in PKCS #8 DER. The command wraps it with the mount's wrapping key, so the token needs read \
+     in PKCS #8 DER. The default type is aes256-gcm96; import any other with type=TYPE. \
+     The command wraps it with the mount's wrapping key, so the token needs read \
      on MOUNT/wrapping_key. If an HSM can wrap the key itself (CKM_RSA_AES_KEY_WRAP), send its \
      output with `tenure write` instead.";
+const NOT_BASE64: &str = "Error: the key is not valid base64. Give a file as @FILE. Convert a binary \
+     file with `base64 FILE`, and a PEM file with `openssl pkcs8 -topk8 -nocrypt -outform DER -in \
+     FILE | base64`";
 /// The exit code of these commands in Vault's CLI if a request fails.
 const VAULT_REQUEST_FAILED: u8 = 3;
 
@@ -81,17 +85,24 @@ impl ImportArgs {
     }
 
     async fn key(&self, console: &mut Console) -> Result<Zeroizing<Vec<u8>>, Failure> {
-        let text = Source::parse(&self.key, "Key")?
-            .read("Key", console)
-            .await?;
+        let source = Source::parse(&self.key, "Key")?;
+        let bytes = source.read_bytes("Key", console).await?;
+        let decoded = text::decode(&bytes).map_err(|_| Failure::local(NOT_BASE64))?;
+        let encoded = text::trim(&decoded);
+        if encoded.is_empty() {
+            return Err(Failure::local("Error: Key is empty"));
+        }
 
-        let key = decode_base64(text.expose()).map(Zeroizing::new);
-        key.ok_or_else(|| {
-            Failure::local(
-                "Error: the key is not valid base64. Convert a PEM file with `openssl pkcs8 \
-                 -topk8 -nocrypt -outform DER -in FILE | base64`",
-            )
-        })
+        // Hexadecimal is also valid base64, but of another key.
+        let is_hex = |byte: u8| byte.is_ascii_hexdigit() || byte.is_ascii_whitespace();
+        if encoded.bytes().all(is_hex) {
+            return Err(Failure::local(
+                "Error: the key is hexadecimal; convert it with `xxd -r -p FILE | base64`",
+            ));
+        }
+
+        let key = text::decode_base64(encoded).map(Zeroizing::new);
+        key.ok_or_else(|| Failure::local(NOT_BASE64))
     }
 }
 

@@ -9,6 +9,7 @@ fn keys_are_imported_and_stay_out_of_the_audit_log() {
     server.run(
         r#"tenure secrets enable -path=a/keys/b transit
         tenure audit enable file file_path=$PWD/audit.log
+        printf '\377\000\200' >binary; printf '%064d\n' 1 >hex
         for file in one two; do head -c 32 /dev/urandom | base64 >$file; done
         TENURE_WRAP_TTL=1m tenure transit import a/keys/b/keys/k @one exportable=true
         tenure transit import-version /a/keys/b/keys/k/ - hash_function=sha512 <two
@@ -23,6 +24,8 @@ fn keys_are_imported_and_stay_out_of_the_audit_log() {
     for (arguments, code, message) in [
         ("$(cat one) a/keys/b/keys/new", 1, "MOUNT/keys/NAME"),
         ("a/keys/b/keys/new @exported", 1, "not valid base64"),
+        ("a/keys/b/keys/new @binary", 1, "`base64 FILE`"),
+        ("a/keys/b/keys/new @hex type=hmac", 1, "hexadecimal"),
         ("a/keys/b/keys/new @missing", 1, "missing"),
         ("a/keys/b/keys/new - type=- <one", 1, "standard input"),
         ("a/keys/b/keys/new @one ciphertext=a", 1, "tenure write"),
