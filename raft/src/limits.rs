@@ -92,6 +92,13 @@ pub const PEER_NON_MEMBER_AGE_MS: u64 = 60_000;
 pub const PEER_MEMBER_CONNECTIONS_MAX: usize = 32;
 /// Maximum concurrent streams on one peer connection.
 pub const PEER_STREAMS_MAX: u32 = 4_096;
+/// Maximum number of streams that a member resets before they are accepted. Above it, the connection
+/// is closed, which fails its other calls. While the active node pauses, every call that a standby has
+/// forwarded can be abandoned, and so can the retries.
+pub const PEER_MEMBER_PENDING_RESETS_MAX: usize = 4 * PEER_STREAMS_MAX as usize;
+/// The same limit for a connection whose key was not a member when it opened. It bounds a rapid reset
+/// attack, and leaves room for a node that keeps its connection after it has joined.
+pub const PEER_NON_MEMBER_PENDING_RESETS_MAX: usize = PEER_STREAMS_MAX as usize / 4;
 /// Maximum size of one request's headers on the peer port.
 pub const PEER_HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
 /// Flow-control window of one stream. It is smaller than the connection's, so that a slow reader

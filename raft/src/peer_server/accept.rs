@@ -16,7 +16,6 @@ use std::{
     time::Duration,
 };
 
-use futures_util::Stream;
 use tenure_admission::{
     ClientNetwork, FairLimiter, Preemptible, PreemptionPriority, PreemptionSignal, Slot, SlotClass,
     SlotLimits,
@@ -42,26 +41,43 @@ use crate::{
 /// Delay after `accept` fails, for example because of too many open files.
 const ACCEPT_RETRY_MS: u64 = 100;
 
+/// One value for members' connections, and one for all others.
+#[derive(Clone)]
+pub(super) struct ByMembership<T> {
+    pub members: T,
+    pub non_members: T,
+}
+
 /// Yields connections that have completed their handshake, until `stop` is cancelled.
 pub(super) fn incoming(
     listener: TcpListener,
     peers: Peers,
     stop: CancellationToken,
-) -> impl Stream<Item = io::Result<PeerStream>> {
-    let (ready, connections) = mpsc::channel(limits::PEER_HANDSHAKES_MAX);
+) -> ByMembership<ReceiverStream<io::Result<PeerStream>>> {
+    let (members, from_members) = mpsc::channel(limits::PEER_HANDSHAKES_MAX);
+    let (non_members, from_non_members) = mpsc::channel(limits::PEER_HANDSHAKES_MAX);
+    let ready = ByMembership {
+        members,
+        non_members,
+    };
+
     tokio::spawn(async move {
         tokio::select! {
             () = stop.cancelled() => {}
             () = accept_all(listener, peers, ready) => {}
         }
     });
-    ReceiverStream::new(connections)
+
+    ByMembership {
+        members: ReceiverStream::new(from_members),
+        non_members: ReceiverStream::new(from_non_members),
+    }
 }
 
 async fn accept_all(
     listener: TcpListener,
     peers: Peers,
-    ready: mpsc::Sender<io::Result<PeerStream>>,
+    ready: ByMembership<mpsc::Sender<io::Result<PeerStream>>>,
 ) {
     let handshakes = FairLimiter::new(SlotLimits::with_total(limits::PEER_HANDSHAKES_MAX));
     let non_members = FairLimiter::new(SlotLimits::with_total(
@@ -70,7 +86,7 @@ async fn accept_all(
 
     loop {
         let tcp = tokio::select! {
-            () = ready.closed() => return,
+            () = ready.members.closed() => return,
             accepted = listener.accept() => accepted,
         };
         let (tcp, from) = match tcp {
@@ -115,7 +131,10 @@ async fn accept_all(
 
             match admitted {
                 // If the server has stopped, the connection is dropped.
-                Ok(stream) => drop(ready.send(Ok(stream)).await),
+                Ok(stream) if stream.non_member_slot.is_some() => {
+                    drop(ready.non_members.send(Ok(stream)).await);
+                }
+                Ok(stream) => drop(ready.members.send(Ok(stream)).await),
                 Err(error) => {
                     tracing::debug!(?from, %error, "a connection to the peer port failed");
                 }
@@ -216,7 +235,7 @@ impl Handshake {
             },
             closed: Box::pin(slot.close_signal().clone().cancelled_owned()),
             _slot: slot,
-            _permit: permit,
+            non_member_slot: permit,
         })
     }
 }
@@ -256,7 +275,7 @@ pub(super) struct PeerStream {
     caller: PeerCaller,
     closed: Pin<Box<WaitForCancellationFutureOwned>>,
     _slot: InboundSlot,
-    _permit: Option<Slot<ClientNetwork>>,
+    non_member_slot: Option<Slot<ClientNetwork>>,
 }
 
 impl PeerStream {

@@ -5,6 +5,7 @@
 
 use std::{future::Future, io, sync::Arc, time::Duration};
 
+use futures_util::future::try_join;
 use tenure_platform::net::TcpListener;
 use tenure_proto::internal::{
     join_service_server::JoinServiceServer, raft_service_server::RaftServiceServer,
@@ -66,7 +67,8 @@ pub async fn serve(
     let interval = Duration::from_millis(limits::PEER_KEEPALIVE_INTERVAL_MS);
     let stop = CancellationToken::new();
     let incoming = accept::incoming(listener, peers.clone(), stop.clone());
-    let serving = Server::builder()
+    let routes = extra.add_service(raft).add_service(join);
+    let server = Server::builder()
         .layer(guard::GuardLayer::new(peers.clone(), handler))
         .max_concurrent_streams(limits::PEER_STREAMS_MAX)
         .initial_stream_window_size(limits::PEER_STREAM_WINDOW_BYTES)
@@ -75,11 +77,23 @@ pub async fn serve(
         .http2_keepalive_interval(Some(interval))
         .http2_keepalive_timeout(Some(Duration::from_millis(
             limits::PEER_BULK_KEEPALIVE_TIMEOUT_MS,
-        )))
-        .add_routes(extra)
-        .add_service(raft)
-        .add_service(join)
-        .serve_with_incoming_shutdown(incoming, stop.clone().cancelled_owned());
+        )));
+
+    // The two servers differ only in this limit. The guard checks membership for each call.
+    let serve_with = |connections, pending_resets_max| {
+        server
+            .clone()
+            .http2_max_pending_accept_reset_streams(Some(pending_resets_max))
+            .add_routes(routes.clone())
+            .serve_with_incoming_shutdown(connections, stop.clone().cancelled_owned())
+    };
+    let serving = try_join(
+        serve_with(incoming.members, limits::PEER_MEMBER_PENDING_RESETS_MAX),
+        serve_with(
+            incoming.non_members,
+            limits::PEER_NON_MEMBER_PENDING_RESETS_MAX,
+        ),
+    );
 
     let draining = async {
         shutdown.await;
@@ -91,7 +105,7 @@ pub async fn serve(
     };
 
     tokio::select! {
-        served = serving => served?,
+        served = serving => served.map(drop)?,
         () = draining => {}
         () = refresh_on_rejections(peers.clone()) => {}
     }
