@@ -69,7 +69,10 @@ async fn check_reported_state(cluster: &ServerCluster, index: usize, serves: boo
         let response = http.request("GET", "sys/health?standbyok=true", "").await?;
         let code = if serves { 200 } else { 503 };
         let response = response.must_be(code)?;
-        ensure!(has_problem(&response.json(), "no_quorum") != serves, "{}", response.body);
+        let health = response.json();
+        ensure!(has_problem(&health, "no_quorum") != serves, "{health}");
+        let connection = (health["standby"] == true).then_some(serves);
+        ensure!(health["ha_connection_healthy"].as_bool() == connection, "{health}");
         let status = node.status().await?;
         let ha = status.ha.unwrap_or_default();
         ensure!(ha.no_quorum != serves && !ha.removed, "{ha:?}");

@@ -229,6 +229,14 @@ async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> 
     if status.ha.as_ref().is_some_and(|ha| ha.non_voter) {
         body["non_voter"] = true.into();
     }
+    // As in Vault, only an unsealed standby has a connection to report.
+    if let Some(ha) = status
+        .ha
+        .as_ref()
+        .filter(|_| !status.sealed && !is_active(&status))
+    {
+        body["ha_connection_healthy"] = (!ha.no_quorum && !ha.removed).into();
+    }
     add_cluster_identity(&mut body, &status);
 
     let reply = Reply::bare(code, body);
