@@ -209,6 +209,15 @@ impl<'a> UnverifiedToken<'a> {
 
     /// Like [`Self::verify`], with those JSON Web Keys that fit the token's key ID and algorithm.
     pub fn verify_with_jwks(&self, jwks: &[Value]) -> Option<Value> {
+        self.verify(self.candidates(jwks))
+    }
+
+    /// Returns whether more keys fit the token than [`Self::verify_with_jwks`] tries.
+    pub fn has_untried_keys(&self, jwks: &[Value]) -> bool {
+        self.candidates(jwks).nth(JWT_KEYS_MAX).is_some()
+    }
+
+    fn candidates(&self, jwks: &[Value]) -> impl Iterator<Item = PublicKey> {
         let fits = |jwk: &Value, name: &str| match (jwk[name].as_str(), self.header[name].as_str())
         {
             (None | Some(""), _) | (_, None | Some("")) => true,
@@ -216,7 +225,7 @@ impl<'a> UnverifiedToken<'a> {
         };
         let candidates = jwks
             .iter()
-            .filter(|jwk| fits(jwk, "kid") && fits(jwk, "alg"));
-        self.verify(candidates.filter_map(PublicKey::from_jwk))
+            .filter(move |jwk| fits(jwk, "kid") && fits(jwk, "alg"));
+        candidates.filter_map(PublicKey::from_jwk)
     }
 }

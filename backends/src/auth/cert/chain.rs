@@ -22,6 +22,10 @@ const UNDERSTOOD: [ObjectIdentifier; 10] = [
     rfc5280::ID_CE_INHIBIT_ANY_POLICY,
 ];
 
+/// The problem if the search for a chain stopped at its limit. A valid chain may exist.
+pub(crate) const SEARCH_LIMIT: &str = "the certificates form more possible chains than Tenure \
+    checks; send fewer cross-signed intermediates";
+
 /// Returns the issuers of `leaf`, from its own to `ca`, or why the chain is invalid. Returns `None`
 /// if no chain of signatures leads to `ca`. The list is empty if `leaf` is `ca` itself. The caller
 /// checks the leaf's validity period and usage.
@@ -36,10 +40,14 @@ pub(crate) fn issuers<'a>(
     }
 
     let mut signatures_left = CERT_CHAIN_SIGNATURES_MAX;
+    let mut is_incomplete = false;
     let mut has_issued = |issuer: &Certificate<'_>, subject: &Certificate<'_>| {
-        let is_candidate = signatures_left > 0 && issuer.fields.subject == subject.fields.issuer;
-        signatures_left -= usize::from(is_candidate);
-        is_candidate && issuer.has_issued(subject)
+        if issuer.fields.subject != subject.fields.issuer {
+            return false;
+        }
+        is_incomplete |= signatures_left == 0;
+        signatures_left = signatures_left.saturating_sub(1);
+        !is_incomplete && issuer.has_issued(subject)
     };
 
     // Paths grow downwards from the CA, so made-up certificates, which anyone can send, are never
@@ -70,6 +78,9 @@ pub(crate) fn issuers<'a>(
         }
     }
 
+    if is_incomplete {
+        problem = Some(SEARCH_LIMIT);
+    }
     problem.map(Err)
 }
 

@@ -16,6 +16,8 @@ pub(super) enum Rejection {
     Invalid(&'static str),
     /// The chain to the role's CA is invalid, for this reason.
     Chain(&'static str),
+    /// The search for a chain stopped at its limit.
+    SearchLimit,
     /// The role field with this name does not allow the certificate.
     Constraint(&'static str),
     /// A CRL lists the certificate or one of its issuers.
@@ -33,10 +35,12 @@ impl fmt::Display for Rejection {
             Self::Invalid(_) | Self::Chain(_) => {
                 "invalid certificate or no client certificate supplied: "
             }
+            Self::SearchLimit => "",
             _ => "no chain matching all constraints could be found for this login certificate: ",
         })?;
         match self {
             Self::Invalid(problem) | Self::Chain(problem) => f.write_str(problem),
+            Self::SearchLimit => f.write_str(chain::SEARCH_LIMIT),
             Self::Constraint(field) => write!(f, "it does not match the role's {field}"),
             Self::Ocsp(problem) => write!(f, "failed to obtain its OCSP status: {problem}"),
             Self::Revoked | Self::OcspRevoked => f.write_str("it or one of its issuers is revoked"),
@@ -215,6 +219,7 @@ impl<'a> Client<'a> {
                 for ca in trusted {
                     match chain::issuers(&self.leaf, intermediates, ca, now) {
                         Some(Ok(issuers)) => chains.push(issuers),
+                        Some(Err(chain::SEARCH_LIMIT)) => rejection = Rejection::SearchLimit,
                         Some(Err(problem)) => rejection = Rejection::Chain(problem),
                         None => {}
                     }

@@ -223,6 +223,9 @@ pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, 
         Some(rejection @ Rejection::Ocsp(_)) => {
             Err(UNREACHABLE.with_message(rejection.to_string()))
         }
+        Some(Rejection::SearchLimit) => {
+            Err(RequestError::invalid(Rejection::SearchLimit.to_string()))
+        }
         Some(rejection) => Err(not_renewable().with_message(rejection.to_string())),
         None => Ok(Login {
             alias: stored.alias,

@@ -6,9 +6,9 @@ use zeroize::Zeroizing;
 
 use super::config::{Config, is_configured_org};
 use crate::{
-    errors::{LOGIN_DENIED, UNREACHABLE},
+    errors::{LOGIN_DENIED, UNREACHABLE, external_rejection},
     external_call::HttpsRequest,
-    limits::{GITHUB_PAGE_ROWS, GITHUB_PAGES_MAX},
+    limits::{GITHUB_PAGE_ROWS, GITHUB_PAGES_MAX, GITHUB_PAGES_QUICK_MAX},
     request::Request,
 };
 
@@ -39,15 +39,14 @@ impl Member {
         }
 
         let get = |path: &str| {
-            let found = fetch(request, config, path, Some(token))?;
-            found.ok_or(
+            fetch_body(request, config, path, Some(token))?.ok_or(
                 LOGIN_DENIED
                     .with_cause("GitHub rejected the token, or the token lacks the required scope"),
             )
         };
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
 
-        let name = text(&get("user")?["login"]);
+        let name = text(&parse(get("user")?)?["login"]);
         if name.is_empty() {
             return Err(unexpected_response());
         }
@@ -67,29 +66,34 @@ impl Member {
                 organization = Some(text(&found["login"]));
             }
         } else {
-            for_each_page(|page| {
-                let found = get(&format!("user/orgs?{page}"))?;
-                let mut organizations = found.as_array().ok_or(unexpected_response())?.iter();
-                let has_more = organizations.len() > 0;
+            for_each_page(request, "organizations", |page| {
+                let organizations = parse_rows(get(&format!("user/orgs?{page}"))?)?;
                 organization = organizations
+                    .iter()
                     .find(|one| is_configured_org(one, config))
                     .map(|one| text(&one["login"]));
-                Ok(has_more && organization.is_none())
+                Ok(!organizations.is_empty() && organization.is_none())
             })?;
         }
         let organization = organization
             .ok_or(LOGIN_DENIED.with_cause("the user is not a member of the organization"))?;
 
+        // The request is planned again after each page, so the pages are parsed only at the end.
+        let mut pages = Vec::new();
+        for_each_page(request, "teams", |page| {
+            let body = get(&format!("user/teams?{page}"))?;
+            pages.push(body);
+            has_rows(body)
+        })?;
+
         let mut teams = Vec::new();
-        for_each_page(|page| {
-            let found = get(&format!("user/teams?{page}"))?;
-            let page_teams = found.as_array().ok_or(unexpected_response())?;
+        for page in pages {
+            let page_teams = parse_rows(page)?;
             let org_teams = page_teams
                 .iter()
                 .filter(|team| is_configured_org(&team["organization"], config));
             teams.extend(org_teams.flat_map(|team| [text(&team["name"]), text(&team["slug"])]));
-            Ok(!page_teams.is_empty())
-        })?;
+        }
         teams.retain(|name| !name.is_empty());
 
         Ok(Self {
@@ -101,15 +105,42 @@ impl Member {
 }
 
 /// Calls `read` for each page until it returns false. A short page is not necessarily the last.
+/// `rows` names the list in an error.
 fn for_each_page(
+    request: &Request<'_>,
+    rows: &str,
     mut read: impl FnMut(&str) -> Result<bool, RequestError>,
 ) -> Result<(), RequestError> {
-    for page in 1..=GITHUB_PAGES_MAX {
+    // An empty page follows the last one.
+    for page in 1..=GITHUB_PAGES_MAX + 1 {
+        if page > GITHUB_PAGES_QUICK_MAX + 1 {
+            request.begin_slow_plan()?;
+        }
         if !read(&format!("per_page={GITHUB_PAGE_ROWS}&page={page}"))? {
             return Ok(());
         }
     }
-    Err(LOGIN_DENIED.with_cause("the user has too many organizations or teams to check"))
+
+    // This is no denial: the user may well be a member.
+    Err(external_rejection("").with_message(format!(
+        "the GitHub user is in more than {} {rows}, which is the most that Tenure reads",
+        GITHUB_PAGES_MAX * GITHUB_PAGE_ROWS
+    )))
+}
+
+/// Returns whether a JSON array has elements, without parsing them.
+fn has_rows(body: &[u8]) -> Result<bool, RequestError> {
+    let rows = body.trim_ascii_start().strip_prefix(b"[");
+    let rows = rows.ok_or_else(unexpected_response)?;
+    Ok(!rows.trim_ascii_start().starts_with(b"]"))
+}
+
+fn parse_rows(body: &[u8]) -> Result<Vec<Value>, RequestError> {
+    serde_json::from_slice(body).map_err(|_| unexpected_response())
+}
+
+fn parse(body: &[u8]) -> Result<Value, RequestError> {
+    serde_json::from_slice(body).map_err(|_| unexpected_response())
 }
 
 /// Fetches an API path. Returns `None` if it does not exist or the token has no access.
@@ -119,6 +150,18 @@ pub(super) fn fetch(
     path: &str,
     token: Option<&str>,
 ) -> Result<Option<Value>, RequestError> {
+    fetch_body(request, config, path, token)?
+        .map(parse)
+        .transpose()
+}
+
+/// Like [`fetch`], but does not parse a successful response.
+fn fetch_body<'a>(
+    request: &Request<'a>,
+    config: &Config,
+    path: &str,
+    token: Option<&str>,
+) -> Result<Option<&'a [u8]>, RequestError> {
     let header = |name: &str, value: &str| (name.to_owned(), Zeroizing::new(value.to_owned()));
     let mut headers = vec![
         header("accept", "application/vnd.github+json"),
@@ -137,6 +180,10 @@ pub(super) fn fetch(
         ca_certs: config.ca_cert.clone(),
     })?;
 
+    if status == 200 {
+        return Ok(Some(body));
+    }
+
     let body = serde_json::from_slice::<Value>(body).ok();
     let message = body.as_ref().and_then(|body| body["message"].as_str());
     // GitHub uses the same status for rate limiting and for denied access.
@@ -146,7 +193,6 @@ pub(super) fn fetch(
     });
 
     match (status, body) {
-        (200, Some(body)) => Ok(Some(body)),
         (401 | 403 | 404, Some(_)) if !is_limited => Ok(None),
         _ => Err(unexpected_response()),
     }

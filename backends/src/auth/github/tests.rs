@@ -119,6 +119,46 @@ fn members_get_team_and_user_policies() {
 }
 
 #[test]
+fn thousands_of_teams_are_read_and_the_limit_is_no_denial() {
+    let (mut cluster, github) = new_cluster(9);
+    let team =
+        |name: String| json!({ "name": name, "slug": name, "organization": { "id": ORG_ID } });
+    let page = |page: usize| {
+        (1..=100)
+            .map(|row| team(format!("t{}", page * 100 + row)))
+            .collect()
+    };
+    let pages = |count: usize| (0..count).map(page).collect::<Vec<Value>>();
+    let mapping = json!({ "value": "last" });
+    cluster.write("auth/gh/map/teams/t5000", mapping).unwrap();
+
+    github.set_response("user/teams", 200, pages(50));
+    let created = cluster
+        .log_in(LOGIN, json!({ "token": "ghp_ann" }))
+        .unwrap();
+    let policies = ["all", "ann", "default", "last", "maker"];
+    assert_eq!(created.info.policies, PolicySet::parse(policies).unwrap());
+
+    let other_orgs = vec![json!([{ "id": 1, "login": "a" }]); 100];
+    for (path, pages, rows) in [
+        ("user/teams", pages(51), "teams"),
+        ("user/orgs", other_orgs, "organizations"),
+    ] {
+        github.set_response(path, 200, pages);
+        github.0.borrow_mut().requests.clear();
+        let error = log_in_with(&mut cluster, "ghp_ann").unwrap_err();
+        assert_eq!(error.reason, "SYSTEM_REFUSED");
+        assert!(error.message.contains(&format!("more than 5000 {rows}")));
+
+        let requests = &github.0.borrow().requests;
+        assert_eq!(
+            requests.iter().filter(|url| url.starts_with(path)).count(),
+            51
+        );
+    }
+}
+
+#[test]
 fn non_member_is_denied() {
     let (mut cluster, github) = new_cluster(2);
     for text in ["ghp_bob", "", "ghp\r\nx: y"] {
@@ -148,18 +188,6 @@ fn non_member_is_denied() {
         reason(log_in_with(&mut cluster, "ghp_ann")),
         "PERMISSION_DENIED"
     );
-    // The list of organizations never ends.
-    github.set_response(
-        "user/orgs",
-        200,
-        vec![json!([{ "id": 43, "login": "x" }]); 100],
-    );
-    github.0.borrow_mut().requests.clear();
-    assert_eq!(
-        reason(log_in_with(&mut cluster, "ghp_ann")),
-        "PERMISSION_DENIED"
-    );
-    assert_eq!(github.0.borrow().requests.len(), 11);
 }
 
 #[test]

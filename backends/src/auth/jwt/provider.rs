@@ -13,6 +13,7 @@ use crate::{
     document::{CacheScope, DocumentKind, DocumentOptions},
     errors::{external_rejection, external_unreachable},
     external_call::OutboundCall,
+    limits::JWT_KEYS_MAX,
     request::Request,
 };
 
@@ -253,23 +254,33 @@ impl<'r, 'a> Provider<'r, 'a> {
         token: &UnverifiedToken<'_>,
         sources: &[KeySetUrl],
     ) -> Result<Checked<Option<Value>>, RequestError> {
+        // A key that was not tried may be the signer, so the token cannot be called invalid.
+        let verify = |set: &KeySet| match token.verify_with_jwks(&set.keys) {
+            None if token.has_untried_keys(&set.keys) => Err(format!(
+                "more than {JWT_KEYS_MAX} of the identity provider's keys fit the token, which is \
+                 the most that Tenure tries; give each key and token a kid"
+            )),
+            claims => Ok(claims),
+        };
+
+        let mut failure = None;
         let mut cached = Vec::new();
         let mut unavailable = Vec::new();
         for source in sources {
             match self.key_set(source, false)? {
-                Ok(set) => match token.verify_with_jwks(&set.keys) {
-                    Some(claims) => return Ok(Ok(Some(claims))),
-                    None if set.is_cached => cached.push(source),
-                    None => {}
+                Ok(set) => match verify(&set) {
+                    Ok(Some(claims)) => return Ok(Ok(Some(claims))),
+                    _ if set.is_cached => cached.push(source),
+                    Ok(None) => {}
+                    Err(problem) => failure = Some(problem),
                 },
                 Err(_) => unavailable.push(source),
             }
         }
 
-        let mut failure = None;
         for source in cached.into_iter().chain(unavailable) {
             let set = self.key_set(source, true)?;
-            match set.map(|set| token.verify_with_jwks(&set.keys)) {
+            match set.and_then(|set| verify(&set)) {
                 Ok(Some(claims)) => return Ok(Ok(Some(claims))),
                 Ok(None) => {}
                 Err(problem) => failure = Some(problem),

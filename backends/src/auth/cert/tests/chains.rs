@@ -152,6 +152,23 @@ fn name_constraints_apply_to_uris_and_email_addresses() {
 }
 
 #[test]
+fn an_incomplete_search_for_a_chain_is_reported() {
+    let mut cluster = new_cluster();
+    let root = Identity::ca("ca", None);
+    set_role(&mut cluster, &root, json!({}));
+
+    // All CAs have one name, and each copy of an intermediate multiplies the chains.
+    let a = Identity::ca("ca", Some(&root));
+    let b = Identity::ca("ca", Some(&a));
+    let c = Identity::ca("ca", Some(&b));
+    let d = Identity::ca("ca", Some(&c));
+    let leaf = Identity::client("web", &Identity::ca("ca", None));
+
+    let result = log_in(&mut cluster, &[&leaf, &a, &a, &a, &b, &b, &b, &c, &c, &d]);
+    assert_fails(result, "more possible chains than Tenure checks");
+}
+
+#[test]
 fn large_path_lengths_and_oids_are_valid() {
     let wide = || {
         vec![critical(

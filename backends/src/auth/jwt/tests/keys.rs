@@ -131,6 +131,20 @@ fn an_empty_key_set_withdraws_the_keys_and_another_document_is_an_outage() {
 }
 
 #[test]
+fn a_key_beyond_the_limit_is_not_reported_as_an_invalid_signature() {
+    let (key, mut cluster) = (Key::generate("P-256"), new_cluster());
+    let mut keys = vec![Key::generate("P-256").jwk(""); crate::limits::JWT_KEYS_MAX];
+    keys.push(key.jwk(""));
+    serve(&mut cluster, json!({JWKS_URL: {"keys": keys}}));
+    cluster
+        .write(CONFIG, json!({"jwks_url": JWKS_URL}))
+        .unwrap();
+
+    let jwt = key.sign(&claims(json!({})));
+    assert_outcome(log_in(&mut cluster, &jwt), "the most that Tenure tries");
+}
+
+#[test]
 fn an_unavailable_key_set_matters_only_if_no_other_has_the_key() {
     let (key, mut cluster) = (Key::generate("P-256"), new_cluster());
     serve(&mut cluster, json!({JWKS_URL: {"keys": [key.jwk("a")]}}));
