@@ -1,12 +1,15 @@
 //! Requests to one cluster over Vault's HTTP API, with retries.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
-use tenure_backoff::Backoff;
-use tenure_outbound::{api_transport::ApiTransport, https::Delivery};
+use tenure_outbound::{
+    api_transport::ApiTransport,
+    https::Delivery,
+    retry::{RetryPolicy, Verdict, retry_after},
+};
 use zeroize::Zeroizing;
 
 use crate::{
@@ -16,8 +19,6 @@ use crate::{
 
 /// How long a request is retried while the cluster is unavailable or limits the rate.
 const RETRY_WINDOW: Duration = Duration::from_secs(60);
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(2);
 /// The maximum length of a server's error message in the report.
 const MESSAGE_CHARS_MAX: usize = 400;
 /// Parts of the errors for a namespace that is sealed, locked or gone.
@@ -138,27 +139,37 @@ impl Http {
         check_path(path.strip_suffix('/').unwrap_or(path))?;
         let target = format!("/v1/{}{query}", utf8_percent_encode(path, ESCAPED_IN_PATHS));
 
-        let mut first_failure = None;
-        let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX, 0);
-        loop {
-            let attempt = self.transport.attempt().ok_or_else(Error::malformed)?;
-            let sent = attempt.send(method, &target, body, Delivery::Repeatable);
-            let error = match sent.await {
-                Err(error) => {
-                    Error::fatal(format!("{} is unavailable: {}", self.name, error.problem))
-                }
-                Ok((status, body)) => match self.parse(status, &body) {
-                    Err(error) if matches!(error.status, Some(412 | 429 | 502..=504)) => error,
-                    result => return result,
-                },
-            };
+        let policy = RetryPolicy::within(Delivery::Repeatable, u32::MAX, RETRY_WINDOW);
+        policy.run(|| self.attempt(method, &target, body)).await
+    }
 
-            if first_failure.get_or_insert_with(Instant::now).elapsed() > RETRY_WINDOW {
-                return Err(error);
+    /// Sends a request to one node. After a transient failure, it selects the next node.
+    async fn attempt(
+        &self,
+        method: &'static str,
+        target: &str,
+        body: &str,
+    ) -> (Result<Response>, Verdict) {
+        let Some(attempt) = self.transport.attempt() else {
+            return (Err(Error::malformed()), Verdict::Final);
+        };
+
+        let sent = attempt.send(method, target, body, Delivery::Repeatable);
+        let (error, delay) = match sent.await {
+            Err(error) => {
+                let problem = format!("{} is unavailable: {}", self.name, error.problem);
+                (Error::fatal(problem), None)
             }
-            attempt.fail_over();
-            tokio::time::sleep(backoff.next_delay()).await;
-        }
+            Ok(response) => match self.parse(response.status().as_u16(), response.body()) {
+                Err(error) if matches!(error.status, Some(412 | 429 | 502..=504)) => {
+                    (error, retry_after(response.headers()))
+                }
+                result => return (result, Verdict::Final),
+            },
+        };
+
+        attempt.fail_over();
+        (Err(error), Verdict::MayHaveEffect(delay))
     }
 
     fn parse(&self, status: u16, body: &[u8]) -> Result<Response> {

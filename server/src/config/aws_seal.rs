@@ -9,7 +9,7 @@ use super::seal::{KeySource, as_key_source};
 /// `seal "awskms"`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AwsKmsSeal {
-    /// `region`. Defaults to the region in the AWS environment variables or configuration files.
+    /// `region`. Defaults to the region of the AWS environment, or else of the key or the instance.
     pub region: Option<String>,
     /// `kms_key_id`: a key ID, ARN or alias.
     pub key_id: String,

@@ -1,17 +1,15 @@
 //! Sends queries to a rate-limited web API, such as Microsoft Graph: a few at a time, and again
 //! after a delay if the API throttles them or fails.
 
-use std::time::Duration;
-
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
 use tenure_backends::external_call::{HttpError, HttpResponse, HttpResult, HttpsRequest};
 use tenure_outbound::{
-    https::{Delivery, EgressPolicy, request_with_headers},
-    limits::RETRY_WINDOW_MS_MAX,
-    retry::Backoff,
+    https::{Delivery, EgressPolicy, FullResponse, request_with_headers},
+    limits::OUTBOUND_RESPONSE_BYTES_MAX,
+    retry::{RetryPolicy, Verdict},
 };
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use super::https::request_timeout;
 use crate::limits::{API_QUERIES_BYTES_MAX, API_QUERIES_CONCURRENT_MAX, API_QUERY_RETRIES};
@@ -50,52 +48,52 @@ pub async fn send(
 }
 
 async fn send_one(query: &HttpsRequest, deadline: Instant) -> HttpResult {
-    let last_start = deadline.min(Instant::now() + Duration::from_millis(RETRY_WINDOW_MS_MAX));
-    let mut backoff = Backoff::new(API_QUERY_RETRIES, last_start);
+    let attempt = || async {
+        let sent = request_with_headers(
+            query,
+            EgressPolicy::AllowHttp,
+            Delivery::Repeatable,
+            OUTBOUND_RESPONSE_BYTES_MAX,
+            request_timeout(deadline),
+        )
+        .await;
+        let verdict = Verdict::with_service_codes(&sent, is_rate_limit);
 
-    loop {
-        let policy = EgressPolicy::AllowHttp;
-        let time_limit = request_timeout(deadline);
-        let sent = request_with_headers(query, policy, Delivery::Repeatable, time_limit).await;
-
-        let (problem, retry_after) = match sent {
-            Err(error) if error.is_too_large => return Err(HttpError::unusable(error.problem)),
-            Err(error) => (error.problem, None),
-            Ok(response) => {
-                let (head, body) = response.into_parts();
-                let status = head.status.as_u16();
-                if !is_transient(status, &body) {
-                    return Ok(HttpResponse::new(status, body));
-                }
-
-                let retry_after = head.headers.get("retry-after");
-                let seconds = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
-                let problem = format!("the API is throttling or failing: it responded {status}");
-                (problem, seconds.map(Duration::from_secs))
-            }
+        let result = match sent {
+            Ok(response) if verdict == Verdict::Final => Ok(HttpResponse::new(
+                response.status().as_u16(),
+                response.into_body(),
+            )),
+            Ok(response) => Err(HttpError::outage(format!(
+                "the API is throttling or failing: it responded {}",
+                response.status().as_u16()
+            ))),
+            Err(error) if error.is_too_large => Err(HttpError::unusable(error.problem)),
+            Err(error) => Err(HttpError::outage(error.problem)),
         };
+        (result, verdict)
+    };
 
-        let not_before = Instant::now().checked_add(retry_after.unwrap_or_default());
-        match not_before.filter(|time| *time < last_start) {
-            Some(time) if backoff.wait().await => sleep_until(time).await,
-            _ => return Err(HttpError::outage(problem)),
-        }
-    }
+    let policy = RetryPolicy::new(Delivery::Repeatable, API_QUERY_RETRIES, deadline);
+    policy.run(attempt).await
 }
 
-/// Returns whether the same query may get another response later.
-fn is_transient(status: u16, body: &[u8]) -> bool {
-    if status != 403 {
-        return matches!(status, 408 | 429 | 500..);
+/// Returns whether a response is Google's 403 for a rate limit.
+fn is_rate_limit(response: &FullResponse) -> bool {
+    if response.status() != 403 {
+        return false;
     }
-    let body: Value = serde_json::from_slice(body).unwrap_or_default();
+    let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
     let reason = body["error"]["errors"][0]["reason"].as_str();
     reason.is_some_and(|reason| RATE_LIMIT_REASONS.contains(&reason))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, Mutex};
+    use std::{
+        sync::{Arc, Mutex},
+        time::Duration,
+    };
 
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt},

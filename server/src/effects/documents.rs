@@ -274,7 +274,6 @@ impl Entry {
 
 async fn fetch(call: OutboundCall) -> HttpResult {
     let time_limit = Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
-    https::attempt(&call, time_limit)
-        .await
-        .map_err(|failure| failure.error)
+    let (result, _) = https::attempt(&call, time_limit).await;
+    result.map_err(|failure| failure.error)
 }

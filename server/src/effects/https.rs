@@ -5,35 +5,21 @@ use std::{io::Read, time::Duration};
 
 use flate2::read::MultiGzDecoder;
 use tenure_backends::external_call::{HttpError, HttpMode, HttpResponse, HttpResult, OutboundCall};
-pub use tenure_outbound::https::{Delivery, EgressPolicy, is_allowed_address, request};
+pub use tenure_outbound::https::{Delivery, EgressPolicy, is_allowed_address, request_timeout};
 use tenure_outbound::{
-    https::{SendError, StatusAndBody, request_up_to},
+    https::{StatusAndBody, request_with_headers},
     limits::OUTBOUND_RESPONSE_BYTES_MAX,
-    retry::Backoff,
+    retry::{RetryPolicy, Verdict, is_transient_status, retry_after},
 };
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use crate::limits::{HTTPS_RETRIES, OUTBOUND_REQUEST_MS_MAX};
+use crate::limits::HTTPS_RETRIES;
 
 /// A failed attempt to send a request.
 pub(super) struct Failure {
     pub error: HttpError,
-    /// Whether the request may have reached the server.
-    was_sent: bool,
     is_too_large: bool,
-}
-
-impl Failure {
-    fn allows_retry(&self, mode: HttpMode) -> bool {
-        match mode {
-            HttpMode::Repeatable => true,
-            HttpMode::AtMostOnce | HttpMode::Kubernetes => !self.was_sent,
-            HttpMode::Download(_) => self.error.is_outage,
-            // The cache decides when a document is fetched again.
-            HttpMode::Document(_) => false,
-        }
-    }
 }
 
 /// Sends a request, and retries it as far as its mode allows. Logs a final failure. `calls.rs` sends
@@ -63,21 +49,27 @@ async fn send_with_retries(
             let time_limit = Duration::from_millis(download.time_limit_ms);
             (now + available.min(time_limit), download.retries)
         }
+        // The cache decides when a document is fetched again.
+        HttpMode::Document(_) => (deadline, 0),
         _ => (deadline, HTTPS_RETRIES),
     };
+    let time_limit = || match call.mode {
+        HttpMode::Download(_) => deadline.saturating_duration_since(Instant::now()),
+        _ => request_timeout(deadline),
+    };
 
-    let mut backoff = Backoff::new(retries, deadline);
-    loop {
-        let time_limit = match call.mode {
-            HttpMode::Download(_) => deadline.saturating_duration_since(Instant::now()),
-            _ => request_timeout(deadline),
-        };
-        let failure = match attempt(call, time_limit).await {
-            Ok(response) => return Ok(response),
-            Err(failure) => failure,
-        };
-        if !failure.allows_retry(call.mode) || !backoff.wait().await {
-            return Err(failure);
+    let policy = RetryPolicy::new(rules(call.mode).1, retries, deadline);
+    policy.run(|| attempt(call, time_limit())).await
+}
+
+/// Returns where a mode's requests may go, and whether they may be repeated.
+fn rules(mode: HttpMode) -> (EgressPolicy, Delivery) {
+    match mode {
+        HttpMode::Repeatable => (EgressPolicy::HttpsOnly, Delivery::Repeatable),
+        HttpMode::Kubernetes => (EgressPolicy::HttpsOnly, Delivery::AtMostOnce),
+        HttpMode::AtMostOnce => (EgressPolicy::AllowHttp, Delivery::AtMostOnce),
+        HttpMode::Download(_) | HttpMode::Document(_) => {
+            (EgressPolicy::AllowHttp, Delivery::Repeatable)
         }
     }
 }
@@ -97,45 +89,42 @@ pub(super) fn log_failure(call: &OutboundCall, error: HttpError) -> HttpError {
 pub(super) async fn attempt(
     call: &OutboundCall,
     time_limit: Duration,
-) -> Result<HttpResponse, Failure> {
-    let (policy, delivery) = match call.mode {
-        HttpMode::Repeatable => (EgressPolicy::HttpsOnly, Delivery::Repeatable),
-        HttpMode::Kubernetes => (EgressPolicy::HttpsOnly, Delivery::AtMostOnce),
-        HttpMode::AtMostOnce => (EgressPolicy::AllowHttp, Delivery::AtMostOnce),
-        HttpMode::Download(_) | HttpMode::Document(_) => {
-            (EgressPolicy::AllowHttp, Delivery::Repeatable)
-        }
-    };
+) -> (Result<HttpResponse, Failure>, Verdict) {
+    let (policy, delivery) = rules(call.mode);
     let bytes_max = match call.mode {
         HttpMode::Download(download) => download.bytes_max,
         _ => OUTBOUND_RESPONSE_BYTES_MAX,
     };
 
-    match request_up_to(&call.request, policy, delivery, bytes_max, time_limit).await {
-        Ok(response) => accept(call, response).map_err(|error| Failure {
-            error,
-            was_sent: true,
-            is_too_large: false,
-        }),
-        Err(SendError {
-            problem,
-            was_sent,
-            is_too_large,
-        }) => {
-            let is_outage = !is_too_large;
-            let error = HttpError { problem, is_outage };
+    let sent = request_with_headers(&call.request, policy, delivery, bytes_max, time_limit).await;
+    // GitHub also throttles with status 403.
+    let verdict = Verdict::with_service_codes(&sent, |response| {
+        response.status() == 403 && retry_after(response.headers()).is_some()
+    });
+    let is_too_large = sent.as_ref().is_err_and(|error| error.is_too_large);
+
+    let result = match sent {
+        Ok(response) => accept(call, (response.status().as_u16(), response.into_body())),
+        Err(error) if is_too_large => Err(HttpError::unusable(error.problem)),
+        Err(error) => Err(HttpError::outage(error.problem)),
+    };
+    match result {
+        // The handler interprets every response to such a request, including a 429.
+        Ok(response) if delivery == Delivery::AtMostOnce => (Ok(response), Verdict::Final),
+        Ok(response) => (Ok(response), verdict),
+        Err(error) => (
             Err(Failure {
                 error,
-                was_sent,
                 is_too_large,
-            })
-        }
+            }),
+            verdict,
+        ),
     }
 }
 
 /// Returns a response as the handler receives it, unless the call's mode counts it as a failure.
 fn accept(call: &OutboundCall, (status, body): StatusAndBody) -> HttpResult {
-    let is_outage = matches!(status, 408 | 429 | 500..);
+    let is_outage = is_transient_status(status);
     let body = match (call.mode, status) {
         (HttpMode::Repeatable, _) if !is_outage => body,
         (HttpMode::AtMostOnce, _) => decompress(body).map_err(HttpError::unusable)?,
@@ -180,12 +169,6 @@ fn decompress(body: Zeroizing<Vec<u8>>) -> Result<Zeroizing<Vec<u8>>, String> {
     }
 }
 
-/// Returns the timeout for one request.
-pub(super) fn request_timeout(deadline: Instant) -> Duration {
-    let remaining = deadline.saturating_duration_since(Instant::now());
-    remaining.min(Duration::from_millis(OUTBOUND_REQUEST_MS_MAX))
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::Write;
@@ -197,7 +180,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::effects::mock_server::mock_server;
+    use crate::effects::mock_server::{mock_server, scripted_server};
 
     const DOWNLOAD: Download = Download {
         description: "a CRL",
@@ -257,28 +240,31 @@ mod tests {
         }
     }
 
-    #[test]
-    fn mode_decides_which_failures_are_retried() {
-        let retries = |error, was_sent| {
-            let failure = Failure {
-                error,
-                was_sent,
-                is_too_large: false,
-            };
-            MODES.map(|mode| failure.allows_retry(mode))
-        };
-        assert_eq!(
-            retries(HttpError::outage(""), false),
-            [true, true, true, false]
-        );
-        assert_eq!(
-            retries(HttpError::outage(""), true),
-            [true, false, true, false]
-        );
-        assert_eq!(
-            retries(HttpError::unusable(""), true),
-            [true, false, false, false]
-        );
+    #[tokio::test]
+    async fn retry_after_is_honored_and_a_code_is_redeemed_only_once() {
+        let deadline = || Instant::now() + tenure_testing::time_limit(Duration::from_secs(60));
+
+        for (mode, head, status, count) in [
+            (MODES[2], "429 Slow\r\nretry-after: 1", Some(200), 2),
+            (MODES[2], "403 Slow\r\nretry-after: 1", Some(200), 2),
+            (MODES[2], "403 No", None, 1),
+            (MODES[2], "429 Slow\r\nretry-after: 60", None, 1),
+            (
+                MODES[2],
+                "503 Down\r\nretry-after: Fri, 31 Dec 9999 23:59:59 GMT",
+                None,
+                1,
+            ),
+            (HttpMode::AtMostOnce, "503 Down", Some(503), 1),
+        ] {
+            let (url, received) = scripted_server(&[(head, ""), ("200 OK", "{}")]).await;
+            let started = Instant::now();
+            let response = send(&call(&url, mode), deadline()).await.ok();
+
+            assert_eq!(response.map(|response| response.status), status, "{head}");
+            assert_eq!(received.lock().await.len(), count, "{head}");
+            assert!(count == 1 || started.elapsed() >= Duration::from_secs(1));
+        }
     }
 
     #[tokio::test]
@@ -286,7 +272,7 @@ mod tests {
         let (url, received) = mock_server(|_| r#""a JSON string of more than 32 bytes""#).await;
         let mut problems = Vec::new();
         for mode in MODES {
-            let result = attempt(&call(&url, mode), Duration::from_secs(60)).await;
+            let (result, _) = attempt(&call(&url, mode), Duration::from_secs(60)).await;
             problems.push(result.err().map(|failure| failure.error));
         }
         let [Some(plain_http), None, Some(too_large), None] = &problems[..] else {

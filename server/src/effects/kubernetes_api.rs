@@ -4,13 +4,10 @@ use std::{env, time::Duration};
 
 use serde_json::Value;
 use tenure_backends::{NodeAccess, external_call::HttpsRequest};
-use tenure_outbound::https::StatusAndBody;
+use tenure_outbound::https::{Delivery, EgressPolicy, StatusAndBody, request};
 use zeroize::Zeroizing;
 
-use super::{
-    https::{Delivery, EgressPolicy, request},
-    service_account,
-};
+use super::service_account;
 
 /// The timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,6 +1,6 @@
-//! A local HTTP server for tests of AWS calls.
+//! A local HTTP server for tests of outbound requests.
 
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -16,6 +16,37 @@ pub(crate) type Responder = fn(&str) -> &'static str;
 pub(crate) async fn mock_server(
     mut respond: impl FnMut(&str) -> &'static str + Send + 'static,
 ) -> (String, Arc<Mutex<Vec<String>>>) {
+    mock_server_with_status(move |request| {
+        let body = respond(request);
+        let status = match body {
+            body if body.contains("ServiceFailure") => "500 Internal Server Error",
+            body if body.contains("<Error>") => "400 Bad Request",
+            _ => "200 OK",
+        };
+        (status, body.to_owned())
+    })
+    .await
+}
+
+/// Starts a mock server that sends these responses in order, and then repeats the last one. Each is
+/// a status line with any headers, and a body.
+pub(crate) async fn scripted_server(
+    responses: &[(&'static str, &'static str)],
+) -> (String, Arc<Mutex<Vec<String>>>) {
+    let mut rest = VecDeque::from(responses.to_vec());
+    let last = *rest.back().unwrap();
+
+    mock_server_with_status(move |_| {
+        let (status, body) = rest.pop_front().unwrap_or(last);
+        (status, body.to_owned())
+    })
+    .await
+}
+
+/// Like [`mock_server`], but `respond` also returns the status line, with any headers.
+pub(crate) async fn mock_server_with_status(
+    mut respond: impl FnMut(&str) -> (&'static str, String) + Send + 'static,
+) -> (String, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let received: Arc<Mutex<Vec<String>>> = Arc::default();
@@ -27,12 +58,7 @@ pub(crate) async fn mock_server(
             let length = stream.read(&mut request).await.unwrap();
             let request = String::from_utf8_lossy(&request[..length]).to_lowercase();
 
-            let body = respond(&request);
-            let status = match &body {
-                body if body.contains("ServiceFailure") => "500 Internal Server Error",
-                body if body.contains("<Error>") => "400 Bad Request",
-                _ => "200 OK",
-            };
+            let (status, body) = respond(&request);
             let respond = format!(
                 "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
                 body.len()

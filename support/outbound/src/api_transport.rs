@@ -10,7 +10,7 @@ use serde::{Deserialize, de::IgnoredAny};
 use tenure_core::outbound::HttpsRequest;
 use zeroize::Zeroizing;
 
-use crate::https::{Delivery, HttpClient, SendError};
+use crate::https::{Delivery, FullResponse, HttpClient, SendError};
 
 /// The timeout of each request. Listing a large directory is slow on some storage backends.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -146,7 +146,7 @@ impl ApiTransport {
 }
 
 impl Attempt<'_> {
-    /// Sends a request to `target`, an escaped path and query. Returns the status and the body.
+    /// Sends a request to `target`, an escaped path and query. Returns the response.
     ///
     /// # Errors
     /// No complete response arrived from the server. A proxy's own response says nothing about the path.
@@ -156,18 +156,19 @@ impl Attempt<'_> {
         target: &str,
         body: &str,
         delivery: Delivery,
-    ) -> Result<(u16, Zeroizing<Vec<u8>>), SendError> {
+    ) -> Result<FullResponse, SendError> {
         let mut request = request(method, format!("{}{target}", self.base), body);
         request
             .headers
             .extend_from_slice(&self.transport.credentials);
 
-        let (status, body) = self
+        let response = self
             .client
-            .request_up_to(&request, delivery, RESPONSE_BYTES_MAX, REQUEST_TIMEOUT)
+            .request_with_headers(&request, delivery, RESPONSE_BYTES_MAX, REQUEST_TIMEOUT)
             .await?;
 
-        if is_from_proxy(status, &body) {
+        let status = response.status().as_u16();
+        if is_from_proxy(status, response.body()) {
             return Err(SendError {
                 problem: format!(
                     "a proxy at {} responded with HTTP {status} in place of the server",
@@ -178,7 +179,7 @@ impl Attempt<'_> {
             });
         }
 
-        Ok((status, body))
+        Ok(response)
     }
 
     /// Makes later attempts use the next node. Attempts that fail together skip only one node.

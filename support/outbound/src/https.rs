@@ -28,8 +28,8 @@ pub use crate::egress::{EgressPolicy, is_allowed_address};
 use crate::{
     connector::{Connector, resolve},
     limits::{
-        OUTBOUND_RESPONSE_BYTES_MAX, POOL_ACK_MS_MAX, POOL_AGE_MS_MAX, POOL_IDLE_CONNECTIONS_MAX,
-        POOL_IDLE_MS_MAX,
+        OUTBOUND_REQUEST_MS_MAX, OUTBOUND_RESPONSE_BYTES_MAX, POOL_ACK_MS_MAX, POOL_AGE_MS_MAX,
+        POOL_IDLE_CONNECTIONS_MAX, POOL_IDLE_MS_MAX,
     },
     proxy::proxy_for,
 };
@@ -71,6 +71,9 @@ impl From<String> for SendError {
 /// The status and body of a response.
 pub type StatusAndBody = (u16, Zeroizing<Vec<u8>>);
 
+/// A response with its headers and its whole body.
+pub type FullResponse = Response<Zeroizing<Vec<u8>>>;
+
 /// Sends a request and returns the response, whatever its status. A `Host` header in the request
 /// overrides the one derived from the URL.
 ///
@@ -86,23 +89,7 @@ pub async fn request(
     client.request(outgoing, delivery, time_limit).await
 }
 
-/// Like [`request`], with another limit on the size of the response.
-///
-/// # Errors
-/// See [`request`].
-pub async fn request_up_to(
-    outgoing: &HttpsRequest,
-    policy: EgressPolicy,
-    delivery: Delivery,
-    body_max: usize,
-    time_limit: Duration,
-) -> Result<StatusAndBody, SendError> {
-    let client = HttpClient::shared(&outgoing.url, &outgoing.ca_certs, policy)?;
-    let response = client.request_up_to(outgoing, delivery, body_max, time_limit);
-    response.await
-}
-
-/// Like [`request`], but also returns the response's headers.
+/// Like [`request`], but also returns the response's headers, and reads up to `body_max` bytes.
 ///
 /// # Errors
 /// See [`request`].
@@ -110,12 +97,18 @@ pub async fn request_with_headers(
     outgoing: &HttpsRequest,
     policy: EgressPolicy,
     delivery: Delivery,
+    body_max: usize,
     time_limit: Duration,
-) -> Result<Response<Zeroizing<Vec<u8>>>, SendError> {
+) -> Result<FullResponse, SendError> {
     let client = HttpClient::shared(&outgoing.url, &outgoing.ca_certs, policy)?;
-    let body_max = OUTBOUND_RESPONSE_BYTES_MAX;
     let response = client.request_with_headers(outgoing, delivery, body_max, time_limit);
     response.await
+}
+
+/// Returns the time limit for one attempt of a request that must finish by `deadline`.
+pub fn request_timeout(deadline: tokio::time::Instant) -> Duration {
+    let remaining = deadline.saturating_duration_since(tokio::time::Instant::now());
+    remaining.min(Duration::from_millis(OUTBOUND_REQUEST_MS_MAX))
 }
 
 /// A client for one server.
@@ -240,7 +233,10 @@ impl HttpClient {
 
     /// Returns the process's client for the server of `url`. It trusts the CA certificates in
     /// `ca_certs`, or the system's if that is empty.
-    pub(crate) fn shared(url: &str, ca_certs: &str, policy: EgressPolicy) -> Result<Self, String> {
+    ///
+    /// # Errors
+    /// The URL, the proxy or a certificate is invalid or not allowed.
+    pub fn shared(url: &str, ca_certs: &str, policy: EgressPolicy) -> Result<Self, String> {
         type Clients = HashMap<(String, String, EgressPolicy), (Instant, HttpClient)>;
         static CLIENTS: LazyLock<Mutex<Clients>> = LazyLock::new(Mutex::default);
         let url = HttpUrl::parse(url).map_err(|problem| format!("invalid URL: {problem}"))?;
@@ -271,27 +267,13 @@ impl HttpClient {
         delivery: Delivery,
         time_limit: Duration,
     ) -> Result<StatusAndBody, SendError> {
-        self.request_up_to(outgoing, delivery, OUTBOUND_RESPONSE_BYTES_MAX, time_limit)
-            .await
-    }
-
-    /// Like [`Self::request`], with another limit on the size of the response.
-    ///
-    /// # Errors
-    /// A header is invalid, or no complete response arrived.
-    pub async fn request_up_to(
-        &self,
-        outgoing: &HttpsRequest,
-        delivery: Delivery,
-        body_max: usize,
-        time_limit: Duration,
-    ) -> Result<StatusAndBody, SendError> {
+        let body_max = OUTBOUND_RESPONSE_BYTES_MAX;
         let response = self.request_with_headers(outgoing, delivery, body_max, time_limit);
         let (head, body) = response.await?.into_parts();
         Ok((head.status.as_u16(), body))
     }
 
-    /// Like [`Self::request_up_to`], but also returns the response's headers.
+    /// Like [`request_with_headers`], but with this client's TLS settings.
     ///
     /// # Errors
     /// A header is invalid, or no complete response arrived.
@@ -301,7 +283,7 @@ impl HttpClient {
         delivery: Delivery,
         body_max: usize,
         time_limit: Duration,
-    ) -> Result<Response<Zeroizing<Vec<u8>>>, SendError> {
+    ) -> Result<FullResponse, SendError> {
         let body = Bytes::from_owner(outgoing.body.clone());
         let request = build_request(outgoing.method, &outgoing.url, &outgoing.headers, body)?;
         let response = self.send(request, delivery, body_max, time_limit);

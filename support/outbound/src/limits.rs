@@ -33,5 +33,7 @@ pub const AWS_METADATA_MS_MAX: u64 = 2_000;
 pub const S3_TRANSFER_MS_MAX: u64 = 600_000;
 /// Maximum size of an S3 response body.
 pub const S3_RESPONSE_BYTES_MAX: usize = 8 << 20;
-/// Maximum number of times that an S3 request is sent.
-pub const S3_ATTEMPTS_MAX: u32 = 3;
+/// Maximum number of retries of an S3 request.
+pub const S3_RETRIES_MAX: u32 = 3;
+/// Maximum number of retries of a request for the node's own AWS credentials or region.
+pub const AWS_CREDENTIALS_RETRIES_MAX: u32 = 3;

@@ -1,10 +1,14 @@
 //! Sends the requests of a plan over HTTP. It never resends a write that may have been applied.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tenure_apply::{BoxFuture, Cluster, Method, Request, Response};
 use tenure_client::{Secret, scanned_share};
-use tenure_outbound::{api_transport::ApiTransport, https::Delivery};
+use tenure_outbound::{
+    api_transport::ApiTransport,
+    https::Delivery,
+    retry::{RetryPolicy, Verdict},
+};
 
 use crate::{
     connection::ConnectionArgs,
@@ -16,7 +20,6 @@ use crate::{
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request is retried while the cluster is unavailable or limits the rate.
 const RETRY_WINDOW: Duration = Duration::from_secs(30);
-const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 pub(super) struct HttpCluster {
     /// It has no namespace header, because a request can select its own.
@@ -76,28 +79,36 @@ impl HttpCluster {
         let target = request.target();
         let namespace = request.namespace.as_ref().unwrap_or(&self.namespace);
 
-        let started = Instant::now();
-        loop {
-            let attempt = self.transport.attempt().ok_or("no server address")?;
-            let scoped = self.transport.in_namespace(namespace)?;
-            let result = scoped
-                .attempt()
-                .ok_or("no server address")?
-                .send(request.method.http_name(), &target, &request.body, delivery)
-                .await;
-
-            let may_retry = match &result {
-                Ok((status, _)) => *status == 429 || (is_read && matches!(status, 412 | 502..=504)),
-                Err(error) => !error.was_sent || (is_read && !error.is_too_large),
+        let attempt = || async {
+            let scoped = match self.transport.in_namespace(namespace) {
+                Ok(scoped) => scoped,
+                Err(problem) => return (Err(problem), Verdict::Final),
             };
-            if !may_retry || started.elapsed() > RETRY_WINDOW {
-                let response = result.map(|(status, body)| Response { status, body });
-                return response.map_err(|error| error.problem);
+            let (Some(node), Some(attempt)) = (self.transport.attempt(), scoped.attempt()) else {
+                return (Err("no server address".to_owned()), Verdict::Final);
+            };
+            let method = request.method.http_name();
+            let sent = attempt.send(method, &target, &request.body, delivery).await;
+
+            // Unlike other services, the API also uses status 500 for errors that last.
+            let verdict = match sent.as_ref().map(|response| response.status().as_u16()) {
+                Ok(412) => Verdict::MayHaveEffect(None),
+                Ok(429 | 502..=504) | Err(_) => Verdict::for_result(&sent),
+                Ok(_) => Verdict::Final,
+            };
+            if verdict.allows_retry(delivery) {
+                node.fail_over();
             }
 
-            attempt.fail_over();
-            tokio::time::sleep(RETRY_DELAY).await;
-        }
+            let response = sent.map(|response| Response {
+                status: response.status().as_u16(),
+                body: response.into_body(),
+            });
+            (response.map_err(|error| error.problem), verdict)
+        };
+
+        let policy = RetryPolicy::within(delivery, u32::MAX, RETRY_WINDOW);
+        policy.run(attempt).await
     }
 }
 

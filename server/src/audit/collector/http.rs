@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use http::{Response, StatusCode, header::RETRY_AFTER};
+use http::{Response, StatusCode};
 use tenure_core::outbound::HttpsRequest;
 use tenure_outbound::{
     https::{Delivery, EgressPolicy, HttpClient},
     limits::OUTBOUND_RESPONSE_BYTES_MAX,
+    retry::retry_after,
 };
 use zeroize::Zeroizing;
 
@@ -164,22 +165,11 @@ fn rejection(response: &Response<()>, accepted_bytes: usize) -> WriteError {
         return WriteError::Failed(problem);
     }
 
-    let header = response.headers().get(RETRY_AFTER);
     WriteError::Throttled(Throttled {
         problem,
         accepted_bytes,
-        retry_after: header.and_then(|value| parse_retry_after(value.to_str().ok()?)),
+        retry_after: retry_after(response.headers()),
     })
-}
-
-/// Parses a number of seconds or a date.
-fn parse_retry_after(text: &str) -> Option<Duration> {
-    if let Ok(seconds) = text.parse() {
-        return Some(Duration::from_secs(seconds));
-    }
-
-    let date = httpdate::parse_http_date(text).ok()?;
-    date.duration_since(std::time::SystemTime::now()).ok()
 }
 
 impl Endpoint {

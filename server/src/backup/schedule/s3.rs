@@ -76,7 +76,10 @@ impl S3 {
                 secret: secret.text()?,
                 session_token: token.as_ref().map(KeySource::text).transpose()?,
             },
-            None => self.credential_chain.find().await?,
+            None => {
+                let region = self.config.region.as_deref();
+                self.credential_chain.find_for_region(region).await?
+            }
         };
 
         let region = self.config.region.clone();
@@ -191,7 +194,44 @@ fn bucket_endpoint(config: &S3Storage, mut endpoint: AwsEndpoint) -> AwsEndpoint
 
 #[cfg(test)]
 mod tests {
+    use tenure_core::types::Secret;
+
     use super::*;
+    use crate::effects::mock_server::scripted_server;
+
+    #[tokio::test]
+    async fn parts_have_a_digest_and_only_transient_errors_in_a_200_are_retried() {
+        let (url, received) = scripted_server(&[
+            ("200 OK", "<Result><UploadId>1</UploadId></Result>"),
+            ("400 Bad Request", "<Error><Code>BadDigest</Code></Error>"),
+            ("200 OK\r\netag: first", ""),
+            ("200 OK", " <Error><Code>InternalError</Code></Error>"),
+            ("200 OK", "<Result/>"),
+            ("200 OK", "<Error><Code>InvalidPart</Code></Error>"),
+        ])
+        .await;
+        let bucket = Bucket {
+            endpoint: AwsEndpoint::s3("eu-west-1", &format!("{url}/b/")),
+            keys: AwsKeys {
+                id: "A".to_owned(),
+                secret: Secret::new("S".to_owned()),
+                session_token: None,
+            },
+            ca_certs: String::new(),
+        };
+
+        let mut upload = bucket.start_upload("key", &[]).await.unwrap();
+        bucket.upload_part(&mut upload, "abc".into()).await.unwrap();
+        bucket.complete_upload(&upload).await.unwrap();
+        let error = bucket.complete_upload(&upload).await.unwrap_err();
+        assert!(error.contains("InvalidPart"), "{error}");
+
+        let received = received.lock().await;
+        assert_eq!(received.len(), 6);
+        // The MD5 digest of "abc" is in RFC 1321.
+        let header = "content-md5: kAFQmDzST7DWlj99KOF/cg==".to_lowercase();
+        assert!(received[2].contains(&header), "{}", received[2]);
+    }
 
     #[test]
     fn bucket_is_in_the_host_name_where_possible() {

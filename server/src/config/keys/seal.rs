@@ -128,7 +128,10 @@ pub const SEAL_AWSKMS: KeyTable = KeyTable {
         key(
             "region",
             TEXT,
-            || "`AWS_REGION`, or the region in the AWS configuration files, or us-east-1".into(),
+            || {
+                "the region of the AWS environment, the key or the instance, or else `us-east-1`"
+                    .into()
+            },
             "AWS region of the key.",
         ),
         key(

@@ -11,7 +11,6 @@ mod tests;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use http::Response;
 use serde_json::Value;
 use tenure_backends::{
     external_call::{HttpError, HttpResponse, HttpResult, OutboundCall},
@@ -19,13 +18,13 @@ use tenure_backends::{
 };
 use tenure_core::outbound::HttpsRequest;
 use tenure_outbound::{
-    https::{SendError, request_with_headers},
-    retry::Backoff,
+    https::{FullResponse, SendError, request_with_headers},
+    limits::OUTBOUND_RESPONSE_BYTES_MAX,
+    retry::{RetryPolicy, Verdict, retry_after},
 };
 use tokio::time::Instant;
-use zeroize::Zeroizing;
 
-use self::throttling::{Patient, Throttling, retry_after};
+use self::throttling::Patient;
 use super::{
     cloud_driver::{CloudDriver, until_outage},
     driver::{ClusterId, Creation, IsInTime},
@@ -137,41 +136,58 @@ impl Api for HttpsApi<'_> {
 
 /// Sends a request whose response a handler needs, by the rules of `HttpMode::Kubernetes`.
 pub(super) async fn send_for_handler(call: &OutboundCall, deadline: Instant) -> HttpResult {
-    let is_read = call.request.method == "GET";
-    let throttling = Throttling::new(deadline);
-    let mut backoff = Backoff::new(HTTPS_RETRIES, deadline);
+    let delivery = match call.request.method {
+        "GET" => Delivery::Repeatable,
+        _ => Delivery::AtMostOnce,
+    };
+    let is_throttled = |sent: &Result<FullResponse, SendError>| {
+        sent.as_ref().is_ok_and(|response| response.status() == 429)
+    };
 
-    loop {
+    // Failures have a small number of retries. Throttling is limited only by time.
+    let after_failures = RetryPolicy::new(delivery, HTTPS_RETRIES, deadline);
+    let attempt = || async {
         let sent = send(&call.request, deadline).await;
-
-        let is_repeated = match &sent {
-            Ok(response) => match response.status().as_u16() {
-                429 => throttling.wait(retry_after(response.headers())).await,
-                408 | 500.. => is_read && backoff.wait().await,
-                _ => false,
-            },
-            Err(error) if error.is_too_large => false,
-            Err(error) => (is_read || !error.was_sent) && backoff.wait().await,
+        let verdict = if is_throttled(&sent) {
+            Verdict::Final
+        } else {
+            Verdict::for_result(&sent)
         };
+        (sent, verdict)
+    };
+    let round = || async {
+        let sent = after_failures.run(attempt).await;
+        let verdict = match &sent {
+            Ok(response) if is_throttled(&sent) => {
+                throttling::verdict(retry_after(response.headers()))
+            }
+            _ => Verdict::Final,
+        };
+        (sent, verdict)
+    };
 
-        if !is_repeated {
-            let response =
-                sent.map_err(|error| log_failure(call, HttpError::outage(error.problem)))?;
-            let status = response.status().as_u16();
-            return Ok(HttpResponse::new(status, response.into_body()));
-        }
-    }
+    let sent = throttling::policy(deadline).run(round).await;
+    let response = sent.map_err(|error| log_failure(call, HttpError::outage(error.problem)))?;
+    Ok(HttpResponse::new(
+        response.status().as_u16(),
+        response.into_body(),
+    ))
 }
 
-async fn send(
-    request: &HttpsRequest,
-    deadline: Instant,
-) -> Result<Response<Zeroizing<Vec<u8>>>, SendError> {
+async fn send(request: &HttpsRequest, deadline: Instant) -> Result<FullResponse, SendError> {
     let delivery = match request.method {
         "POST" => Delivery::AtMostOnce,
         _ => Delivery::Repeatable,
     };
 
     let timeout = request_timeout(deadline);
-    request_with_headers(request, EgressPolicy::HttpsOnly, delivery, timeout).await
+    let body_max = OUTBOUND_RESPONSE_BYTES_MAX;
+    request_with_headers(
+        request,
+        EgressPolicy::HttpsOnly,
+        delivery,
+        body_max,
+        timeout,
+    )
+    .await
 }

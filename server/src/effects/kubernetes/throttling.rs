@@ -3,71 +3,42 @@
 
 use std::time::Duration;
 
-use http::{HeaderMap, header::RETRY_AFTER};
 use serde_json::Value;
 use tenure_backends::kubernetes::ApiResponse;
-use tenure_core::random::array;
-use tenure_outbound::https::SendError;
-use tokio::time::{Instant, sleep_until};
+use tenure_outbound::{
+    https::{Delivery, SendError},
+    retry::{RetryPolicy, Verdict},
+};
+use tokio::time::Instant;
 
 use super::Api;
 use crate::{
     effects::driver::IsInTime,
     limits::{KUBERNETES_RETRY_MS_MIN, KUBERNETES_THROTTLED_MS_MAX},
-    random::SystemRandom,
 };
 
-/// Returns the delay in a `Retry-After` header. Kubernetes gives it in seconds.
-pub(super) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let seconds: u32 = headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
-    Some(Duration::from_secs(seconds.into()))
+/// Returns the policy for the throttled requests of an operation that starts now.
+pub(super) fn policy<'a>(deadline: Instant) -> RetryPolicy<'a> {
+    let limit = Instant::now() + Duration::from_millis(KUBERNETES_THROTTLED_MS_MAX);
+    RetryPolicy::new(Delivery::AtMostOnce, u32::MAX, deadline.min(limit))
 }
 
-/// Paces the throttled requests of one operation.
-pub(super) struct Throttling {
-    /// No request is repeated after this time.
-    deadline: Instant,
-}
-
-impl Throttling {
-    pub(super) fn new(deadline: Instant) -> Self {
-        let limit = Instant::now() + Duration::from_millis(KUBERNETES_THROTTLED_MS_MAX);
-
-        Self {
-            deadline: deadline.min(limit),
-        }
-    }
-
-    /// Waits until a request can be repeated. Returns false, at once, if that would be too late.
-    pub(super) async fn wait(&self, retry_after: Option<Duration>) -> bool {
-        let delay = retry_after.unwrap_or_default();
-        let delay = delay.max(Duration::from_millis(KUBERNETES_RETRY_MS_MIN));
-        // Requests that were rejected together must not return together.
-        let [jitter_ms] = array(&mut SystemRandom);
-
-        let retry_at = Instant::now() + delay + Duration::from_millis(jitter_ms.into());
-        if retry_at >= self.deadline {
-            return false;
-        }
-
-        sleep_until(retry_at).await;
-        true
-    }
+/// Returns the verdict on a throttled request.
+pub(super) fn verdict(retry_after: Option<Duration>) -> Verdict {
+    Verdict::NoEffect(retry_after.max(Some(Duration::from_millis(KUBERNETES_RETRY_MS_MIN))))
 }
 
 /// Sends the requests of one lease, and repeats the throttled ones.
 pub(super) struct Patient<'a> {
     api: &'a dyn Api,
-    is_in_time: IsInTime<'a>,
-    throttling: Throttling,
+    policy: RetryPolicy<'a>,
 }
 
 impl<'a> Patient<'a> {
     pub(super) fn new(api: &'a dyn Api, is_in_time: IsInTime<'a>, deadline: Instant) -> Self {
         Self {
             api,
-            is_in_time,
-            throttling: Throttling::new(deadline),
+            policy: policy(deadline).only_while(is_in_time),
         }
     }
 }
@@ -80,16 +51,16 @@ impl Api for Patient<'_> {
         path: &str,
         body: Option<&Value>,
     ) -> Result<ApiResponse, SendError> {
-        loop {
-            let response = self.api.send(method, path, body).await?;
+        let attempt = || async {
+            let sent = self.api.send(method, path, body).await;
+            let verdict = match &sent {
+                Ok(response) if response.is_throttled() => verdict(response.retry_after),
+                _ => Verdict::Final,
+            };
+            (sent, verdict)
+        };
 
-            let is_repeated = response.is_throttled()
-                && self.throttling.wait(response.retry_after).await
-                && (self.is_in_time)();
-            if !is_repeated {
-                return Ok(response);
-            }
-        }
+        self.policy.run(attempt).await
     }
 }
 

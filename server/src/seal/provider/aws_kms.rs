@@ -1,7 +1,14 @@
 //! The `seal "awskms"` provider. AWS KMS encrypts the root key, and decrypts it for any principal
 //! that may use the KMS key.
 
-use std::{sync::Once, time::Duration};
+mod regions;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    sync::{Mutex, Once},
+    time::Duration,
+};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
@@ -12,12 +19,16 @@ use tenure_outbound::{
         keys::{AwsService, CredentialChain},
         signature,
     },
-    https::{Delivery, EgressPolicy, request},
+    https::{EgressPolicy, FullResponse, HttpClient},
 };
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-use super::interface::{PROBE, ProviderError, SealProvider};
-use crate::{config::AwsKmsSeal, limits::SEAL_REQUEST_MS_MAX};
+use self::regions::{Regions, key_region, replica_arn};
+use super::{
+    interface::{PROBE, ProviderError, SealProvider},
+    request::Attempts,
+};
+use crate::config::AwsKmsSeal;
 
 const KIND: &str = "awskms";
 /// There is nothing to renew, so this interval is arbitrary.
@@ -25,11 +36,21 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(3600);
 /// The request buffer's initial capacity. Reallocating it would leave a copy of the root key in
 /// memory.
 const REQUEST_CAPACITY: usize = 4 * 1_024;
+/// The error codes for which KMS asks for a retry. Throttling has status 400.
+const TRANSIENT_CODES: [&str; 4] = [
+    "DependencyTimeoutException",
+    "KMSInternalException",
+    "KeyUnavailableException",
+    "ThrottlingException",
+];
 
 /// The AWS KMS provider.
 pub struct AwsKms {
     config: AwsKmsSeal,
     credential_chain: CredentialChain,
+    /// The region of the cluster's key, once it is known. An alias or key ID is resolved there if no
+    /// region is configured.
+    home_region: Mutex<Option<String>>,
     plain_text_warning: Once,
 }
 
@@ -70,6 +91,18 @@ struct KmsError {
     message: String,
 }
 
+impl KmsError {
+    fn from_response(response: &FullResponse) -> Self {
+        serde_json::from_slice(response.body()).unwrap_or_default()
+    }
+}
+
+fn is_transient(response: &FullResponse) -> bool {
+    // The code may follow a namespace.
+    let has_code = |code: &str| TRANSIENT_CODES.contains(&code.rsplit('#').next().unwrap_or(code));
+    !response.status().is_success() && has_code(&KmsError::from_response(response).code)
+}
+
 fn provider_error(problem: impl std::fmt::Display) -> ProviderError {
     ProviderError::new(KIND, problem)
 }
@@ -79,65 +112,102 @@ fn endpoint_from_env() -> Option<String> {
     url.filter(|url| !url.is_empty())
 }
 
-/// Returns the region in a key's ARN, `arn:PARTITION:kms:REGION:ACCOUNT:key/ID`.
-fn key_region(arn: &str) -> Option<&str> {
-    arn.strip_prefix("arn:")?.split(':').nth(2)
-}
-
-/// Returns the ARN of a key's replica in `region`. Only a multi-Region key has replicas, so any
-/// other ARN is returned unchanged.
-fn replica_arn(arn: &str, region: &str) -> String {
-    match key_region(arn) {
-        Some(own) if arn.contains(":key/mrk-") => {
-            arn.replacen(&format!(":kms:{own}:"), &format!(":kms:{region}:"), 1)
-        }
-        _ => arn.to_owned(),
-    }
-}
-
 impl AwsKms {
     /// Creates the provider from its configuration.
     pub fn new(config: AwsKmsSeal) -> Self {
         Self {
             config,
             credential_chain: CredentialChain::default(),
+            home_region: Mutex::default(),
             plain_text_warning: Once::new(),
         }
     }
 
-    async fn encrypt(&self, plaintext: &[u8]) -> Result<EncryptResponse, ProviderError> {
+    async fn encrypt(
+        &self,
+        region: &str,
+        plaintext: &[u8],
+    ) -> Result<EncryptResponse, ProviderError> {
         let input = EncryptRequest {
             key_id: self.config.key_id.clone(),
             plaintext: STANDARD.encode(plaintext),
         };
-        self.call("Encrypt", &input).await
+        self.call(region, "Encrypt", &input).await
     }
 
-    async fn keys(&self) -> Result<AwsKeys, String> {
+    async fn decrypt(
+        &self,
+        region: &str,
+        stored: &StoredRootKey,
+    ) -> Result<DecryptResponse, ProviderError> {
+        let key_id = replica_arn(&stored.key_id, region);
+        let input = DecryptRequest {
+            key_id: &key_id,
+            ciphertext_blob: STANDARD.encode(&stored.sealed),
+        };
+
+        let response = self.call(region, "Decrypt", &input).await;
+        response.map_err(|error| match key_region(&key_id) {
+            Some(own) if own != region => provider_error(format!(
+                "the root key is encrypted with a single-Region key in {own}, but this node uses \
+                 KMS in {region}: {}",
+                error.problem
+            )),
+            _ => error,
+        })
+    }
+
+    /// Returns whether `stored` was wrapped with the configured key, and the region that showed it.
+    ///
+    /// The replicas of a multi-Region key count as one key, so that nodes in different regions do
+    /// not keep rewrapping the root key. Only the first region can show that the key has changed:
+    /// elsewhere, the same alias may name an unrelated key.
+    async fn compare_key(
+        &self,
+        regions: Regions,
+        stored: &StoredRootKey,
+    ) -> (Result<bool, ProviderError>, String) {
+        let is_same = |probe: EncryptResponse| {
+            replica_arn(&probe.key_id, "") == replica_arn(&stored.key_id, "")
+        };
+
+        let result = self.encrypt(&regions.first, PROBE).await.map(is_same);
+        if !matches!(result, Ok(true)) {
+            for region in regions.fallbacks {
+                if self.encrypt(&region, PROBE).await.is_ok_and(is_same) {
+                    return (Ok(true), region);
+                }
+            }
+        }
+        (result, regions.first)
+    }
+
+    async fn keys(&self, region: &str) -> Result<AwsKeys, String> {
         match self.config.configured_keys()? {
             Some(keys) => Ok(keys),
-            None => self.credential_chain.find().await,
+            None => self.credential_chain.find_for_region(Some(region)).await,
         }
     }
 
-    async fn endpoint(&self) -> AwsEndpoint {
+    async fn endpoint(&self, region: &str) -> AwsEndpoint {
         let url = self.config.endpoint.clone().or_else(endpoint_from_env);
         let chain = &self.credential_chain;
         chain
-            .endpoint(AwsService::Kms, self.config.region.clone(), url)
+            .endpoint(AwsService::Kms, Some(region.to_owned()), url)
             .await
     }
 
     async fn call<Q: Serialize, A: for<'a> Deserialize<'a>>(
         &self,
+        region: &str,
         action: &str,
         input: &Q,
     ) -> Result<A, ProviderError> {
         let mut body = Zeroizing::new(Vec::with_capacity(REQUEST_CAPACITY));
         serde_json::to_writer(&mut *body, input).map_err(provider_error)?;
 
-        let keys = self.keys().await.map_err(provider_error)?;
-        let endpoint = self.endpoint().await;
+        let keys = self.keys(region).await.map_err(provider_error)?;
+        let endpoint = self.endpoint(region).await;
         // The configuration warns about its own endpoint.
         if self.config.endpoint.is_none() && endpoint.url.starts_with("http://") {
             self.plain_text_warning.call_once(|| {
@@ -174,24 +244,27 @@ impl AwsKms {
                 .map_err(provider_error)?,
         };
 
-        let timeout = Duration::from_millis(SEAL_REQUEST_MS_MAX);
-        let response = request(
-            &https_request,
+        let client = HttpClient::shared(
+            &https_request.url,
+            &https_request.ca_certs,
             EgressPolicy::AllowHttp,
-            Delivery::AtMostOnce,
-            timeout,
         )
-        .await;
-        let (status, body) = response.map_err(|error| provider_error(error.problem))?;
+        .map_err(provider_error)?;
+        let response = Attempts::new(&client, &https_request)
+            .send(is_transient)
+            .await;
+        let response = response.map_err(|error| provider_error(error.problem))?;
+
+        let status = response.status().as_u16();
         if status != 200 {
-            let KmsError { code, message } = serde_json::from_slice(&body).unwrap_or_default();
+            let KmsError { code, message } = KmsError::from_response(&response);
             return Err(provider_error(format!(
-                "AWS KMS responded {status}: {code} {message}"
+                "AWS KMS in {region} responded {status}: {code} {message}"
             )));
         }
 
         // Omit the parser's error, which may quote the response.
-        serde_json::from_slice(&body)
+        serde_json::from_slice(response.body())
             .map_err(|_| provider_error("failed to parse the AWS KMS response"))
     }
 }
@@ -203,7 +276,10 @@ impl SealProvider for AwsKms {
     }
 
     async fn encrypt_key(&self, root: &RootKey) -> Result<StoredRootKey, ProviderError> {
-        let response = self.encrypt(root.expose()).await?;
+        let regions = self.regions_for_encryption(None).await;
+        let encrypt = |region: String| async move { self.encrypt(&region, root.expose()).await };
+        let response = self.try_regions(regions, encrypt).await?;
+
         let sealed = STANDARD.decode(response.ciphertext_blob);
         Ok(StoredRootKey {
             provider: KIND.to_owned(),
@@ -213,21 +289,10 @@ impl SealProvider for AwsKms {
     }
 
     async fn decrypt_key(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
-        let region = self.endpoint().await.region;
-        let key_id = replica_arn(&stored.key_id, &region);
-        let input = DecryptRequest {
-            key_id: &key_id,
-            ciphertext_blob: STANDARD.encode(&stored.sealed),
-        };
-        let response = self.call("Decrypt", &input).await;
-        let response: DecryptResponse = response.map_err(|error| match key_region(&key_id) {
-            Some(own) if own != region => provider_error(format!(
-                "the root key is encrypted with a single-Region key in {own}, but this node uses \
-                 KMS in {region}: {}",
-                error.problem
-            )),
-            _ => error,
-        })?;
+        let regions = self.regions_for_decryption(stored).await;
+        let decrypt = |region: String| async move { self.decrypt(&region, stored).await };
+        let response = self.try_regions(regions, decrypt).await?;
+
         let bytes = STANDARD
             .decode(&response.plaintext)
             .map(Zeroizing::new)
@@ -237,104 +302,37 @@ impl SealProvider for AwsKms {
 
     /// Detects a changed `kms_key_id` and an alias that points to another key.
     async fn is_outdated(&self, stored: &StoredRootKey) -> Result<bool, ProviderError> {
-        Ok(!self.is_configured_key(stored).await?)
+        let regions = self.regions_for_encryption(Some(stored)).await;
+        let (is_same, region) = self.compare_key(regions, stored).await;
+        if matches!(is_same, Ok(false)) {
+            self.check_rewrap_region(stored, &region).await?;
+        }
+
+        // Only the cluster's own key is checked here, so it replaces a region that a snapshot or an
+        // earlier key has left.
+        let mut home = self.home_region();
+        if is_same.is_ok() || home.is_none() {
+            *home = Some(region);
+        }
+        Ok(!is_same?)
     }
 
-    /// The replicas of a multi-Region key count as one key, so that nodes in different regions do
-    /// not keep rewrapping the root key.
     async fn is_configured_key(&self, stored: &StoredRootKey) -> Result<bool, ProviderError> {
-        let configured = self.encrypt(PROBE).await?.key_id;
-        Ok(replica_arn(&configured, "") == replica_arn(&stored.key_id, ""))
+        let mut regions = self.regions_for_encryption(Some(stored)).await;
+
+        // A snapshot's key may be in a region that the cluster has left, under the same alias.
+        let has_home = self.home_region().is_some();
+        if has_home {
+            let current = self.regions_for_encryption(None).await;
+            if current.first != regions.first {
+                regions = current;
+            }
+        }
+
+        self.compare_key(regions, stored).await.0
     }
 
     async fn renew(&self) -> Result<Duration, ProviderError> {
         Ok(RENEW_INTERVAL)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use tenure_core::types::Secret;
-
-    use super::*;
-    use crate::{config::KeySource, effects::mock_server::mock_server};
-
-    /// Returns a provider that does not read this process's environment.
-    fn provider(url: String) -> AwsKms {
-        let mut provider = AwsKms::new(AwsKmsSeal {
-            region: Some("eu-west-1".to_owned()),
-            key_id: "alias/tenure".to_owned(),
-            endpoint: Some(url),
-            keys: Some((
-                "A".to_owned(),
-                KeySource::Inline(Secret::new("S".to_owned())),
-                None,
-            )),
-        });
-        provider.credential_chain = CredentialChain::new(|name| {
-            (name == "AWS_EC2_METADATA_DISABLED").then(|| "true".to_owned())
-        });
-        provider
-    }
-
-    #[tokio::test]
-    async fn only_a_multi_region_key_decrypts_in_another_region() {
-        let kms = |request: &str| match request {
-            request if request.contains("trentservice.encrypt") => {
-                r#"{"KeyId":"arn:aws:kms:eu-west-1:1:key/mrk-a","CiphertextBlob":"bmV3"}"#
-            }
-            request if request.contains(r#""keyid":"arn:aws:kms:eu-west-1:1:key/mrk-"#) => {
-                r#"{"Plaintext":"BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc="}"#
-            }
-            _ => r#"{"__type":"NotFoundException"}"#,
-        };
-        let provider = provider(mock_server(kms).await.0);
-        for (key, decrypts, is_outdated) in [
-            ("mrk-a", true, false),
-            ("mrk-b", true, true),
-            ("a", false, true),
-        ] {
-            let stored = StoredRootKey {
-                provider: KIND.to_owned(),
-                key_id: format!("arn:aws:kms:us-east-2:1:key/{key}"),
-                sealed: Vec::new(),
-            };
-            let error = provider.decrypt_key(&stored).await.err();
-            assert_eq!(error.is_none(), decrypts, "{key}");
-            assert!(error.is_none_or(|error| error.problem.contains("key in us-east-2")));
-            assert_eq!(provider.is_outdated(&stored).await.unwrap(), is_outdated);
-        }
-    }
-
-    /// The stored key ID must be the key's ARN, because the alias can later point to another key.
-    #[tokio::test]
-    async fn root_key_still_decrypts_after_alias_moves() {
-        let first_key = |request: &str| {
-            if request.contains("trentservice.encrypt") {
-                r#"{"KeyId":"arn:first","CiphertextBlob":"c2VhbGVk"}"#
-            } else {
-                r#"{"__type":"unexpected"}"#
-            }
-        };
-        // Only the KMS key that encrypted the root key can decrypt it. The plaintext is 32 bytes of
-        // 7.
-        let second_key = |request: &str| match request {
-            request if request.contains("trentservice.encrypt") => {
-                r#"{"KeyId":"arn:second","CiphertextBlob":"bmV3"}"#
-            }
-            request if request.contains(r#""keyid":"arn:first""#) => {
-                r#"{"Plaintext":"BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc="}"#
-            }
-            _ => r#"{"__type":"IncorrectKeyException"}"#,
-        };
-        let root = RootKey::from_slice(&[7; 32]).unwrap();
-        let before = provider(mock_server(first_key).await.0);
-        let stored = before.encrypt_key(&root).await.unwrap();
-        assert_eq!(stored.key_id, "arn:first");
-        let after = provider(mock_server(second_key).await.0);
-        let decrypted = after.decrypt_key(&stored).await.unwrap();
-        assert!(decrypted == root && after.is_outdated(&stored).await.unwrap());
-        let stored = after.encrypt_key(&root).await.unwrap();
-        assert!(!after.is_outdated(&stored).await.unwrap());
     }
 }

@@ -1,18 +1,14 @@
 //! Sends JSON requests to the server that holds the transit seal's key.
 
-use std::time::Duration;
-
 use http::StatusCode;
 use serde::Deserialize;
 use tenure_core::outbound::HttpsRequest;
-use tenure_outbound::https::{Delivery, EgressPolicy, HttpClient};
+use tenure_outbound::https::{EgressPolicy, HttpClient};
 use tenure_url::HttpUrl;
 use zeroize::Zeroizing;
 
-use crate::{
-    config::{ClientTls, TransitSeal},
-    limits::SEAL_REQUEST_MS_MAX,
-};
+use super::request::Attempts;
+use crate::config::{ClientTls, TransitSeal};
 
 /// Why a request failed. It never quotes what was sent.
 #[derive(Debug, thiserror::Error)]
@@ -75,17 +71,14 @@ pub async fn send(
     // Each request gets a new client, so that the TLS files are read again and no pooled connection
     // keeps the root key in a buffer.
     let client = new_client(config).map_err(HttpError::NoResponse)?;
-    let timeout = Duration::from_millis(SEAL_REQUEST_MS_MAX);
-    let (status, body) = client
-        .request(&request, Delivery::AtMostOnce, timeout)
-        .await
-        .map_err(|error| HttpError::NoResponse(error.problem))?;
+    let response = Attempts::new(&client, &request).send(|_| false).await;
+    let response = response.map_err(|error| HttpError::NoResponse(error.problem))?;
 
-    match StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY) {
-        status if status.is_success() => Ok(body),
+    match response.status() {
+        status if status.is_success() => Ok(response.into_body()),
         status => Err(HttpError::Status(
             status,
-            redacted_errors(&body, [token.expose(), secret]),
+            redacted_errors(response.body(), [token.expose(), secret]),
         )),
     }
 }

@@ -8,6 +8,7 @@ mod cloud;
 mod gcp;
 mod http;
 mod interface;
+mod request;
 mod static_key;
 mod transit;
 mod wrapping;

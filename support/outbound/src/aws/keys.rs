@@ -12,7 +12,7 @@ use tenure_aws_types::AwsKeys;
 use tenure_core::types::Secret;
 use tokio::sync::Mutex;
 
-pub use self::endpoints::AwsService;
+pub use self::endpoints::{AwsService, DEFAULT_REGION};
 
 /// How long before their expiry temporary credentials are refreshed.
 const REFRESH_MARGIN: Duration = Duration::from_secs(5 * 60);
@@ -52,6 +52,15 @@ impl CredentialChain {
     /// # Errors
     /// No source has credentials, or a configured source fails. The message contains no secrets.
     pub async fn find(&self) -> Result<AwsKeys, String> {
+        self.find_for_region(None).await
+    }
+
+    /// Like [`Self::find`], but exchanges a web identity token in `region`, where the caller will
+    /// use the credentials.
+    ///
+    /// # Errors
+    /// See [`Self::find`].
+    pub async fn find_for_region(&self, region: Option<&str>) -> Result<AwsKeys, String> {
         let mut cached = self.cached.lock().await;
         let is_fresh = |resolved: &&ResolvedKeys| {
             let refresh_horizon = SystemTime::now() + REFRESH_MARGIN;
@@ -63,7 +72,7 @@ impl CredentialChain {
             return Ok(resolved.keys.clone());
         }
 
-        let resolved = match self.resolve().await {
+        let resolved = match self.resolve(region).await {
             Ok(resolved) => resolved,
             // If the refresh fails, use the cached credentials until they expire.
             Err(problem) => {
@@ -123,14 +132,14 @@ impl CredentialChain {
         }
     }
 
-    async fn resolve(&self) -> Result<ResolvedKeys, String> {
+    async fn resolve(&self, region: Option<&str>) -> Result<ResolvedKeys, String> {
         if let Some(resolved) = self.try_environment()? {
             return Ok(resolved);
         }
 
         let profile = self.profile().await;
         profile.check()?;
-        if let Some(resolved) = self.try_web_identity(&profile).await? {
+        if let Some(resolved) = self.try_web_identity(&profile, region).await? {
             return Ok(resolved);
         }
         if let Some(resolved) = profile.keys()? {

@@ -13,7 +13,7 @@ use aws_sigv4::{
     sign::v4,
 };
 pub use login::login;
-pub use tenure_aws_types::{AwsEndpoint, AwsKeys};
+pub use tenure_aws_types::{AwsEndpoint, AwsKeys, is_region};
 use tenure_url::HttpUrl;
 use zeroize::Zeroizing;
 

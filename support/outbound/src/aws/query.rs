@@ -1,11 +1,17 @@
 //! The AWS Query protocol of IAM and STS: form-encoded requests and XML responses.
 
+use http::Response;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tenure_aws_types::AwsValues;
-use tenure_core::types::Secret;
+use tenure_core::{outbound::HttpsRequest, types::Secret};
+use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use crate::https::SendError;
+use crate::{
+    https::{Delivery, EgressPolicy, SendError, request_timeout, request_with_headers},
+    limits::OUTBOUND_RESPONSE_BYTES_MAX,
+    retry::{RetryPolicy, Verdict, is_transient_status},
+};
 
 /// All but the unreserved characters of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
@@ -60,6 +66,7 @@ impl AwsError {
         let codes = [
             "ConcurrentModification",
             "EntityTemporarilyUnmodifiable",
+            "IDPCommunicationError",
             "RequestLimitExceeded",
             "RequestTimeout",
             "Throttling",
@@ -68,7 +75,7 @@ impl AwsError {
         ];
         match self {
             Self::Rejected { status, code, .. } => {
-                matches!(status, 429 | 500..) || codes.contains(&code.as_str())
+                is_transient_status(*status) || codes.contains(&code.as_str())
             }
             Self::NotSent(_) | Self::OutcomeUnknown(_) => true,
         }
@@ -78,7 +85,10 @@ impl AwsError {
     pub fn may_have_succeeded(&self) -> bool {
         matches!(
             self,
-            Self::Rejected { status: 500.., .. } | Self::OutcomeUnknown(_)
+            Self::Rejected {
+                status: 408 | 500..,
+                ..
+            } | Self::OutcomeUnknown(_)
         )
     }
 
@@ -102,6 +112,56 @@ impl AwsError {
             Self::NotSent(problem) | Self::OutcomeUnknown(problem) => problem,
         }
     }
+}
+
+/// Sends a request, and retries it after a transient failure. A request that is not repeatable is
+/// retried only if it had no effect.
+///
+/// # Errors
+/// AWS returned an error, or no usable response arrived.
+pub async fn send(
+    outgoing: &HttpsRequest,
+    delivery: Delivery,
+    retries_max: u32,
+    deadline: Instant,
+) -> Result<AwsValues, AwsError> {
+    let attempt = || async {
+        let sent = request_with_headers(
+            outgoing,
+            EgressPolicy::AllowHttp,
+            delivery,
+            OUTBOUND_RESPONSE_BYTES_MAX,
+            request_timeout(deadline),
+        );
+        let parse = |response: &Response<Zeroizing<Vec<u8>>>| {
+            parse_response(response.status().as_u16(), response.body())
+        };
+        classify(sent.await, parse, &[])
+    };
+
+    let policy = RetryPolicy::new(delivery, retries_max, deadline);
+    policy.run(attempt).await
+}
+
+/// Parses the response to one attempt, and classifies the result. `service_codes` are the error
+/// codes that are transient for this service only.
+pub(super) fn classify<B, T>(
+    sent: Result<Response<B>, SendError>,
+    parse: impl FnOnce(&Response<B>) -> Result<T, AwsError>,
+    service_codes: &[&str],
+) -> (Result<T, AwsError>, Verdict) {
+    let parsed = sent.map(|response| {
+        let result = parse(&response);
+        response.map(|_| result)
+    });
+
+    let verdict = Verdict::with_service_codes(&parsed, |response| {
+        response.body().as_ref().is_err_and(|error| {
+            error.is_transient() || service_codes.iter().any(|code| error.has_code(code))
+        })
+    });
+    let result = parsed.map_err(AwsError::from).and_then(Response::into_body);
+    (result, verdict)
 }
 
 /// Form-encodes parameters, percent-encoding every value byte that is not unreserved.

@@ -6,9 +6,12 @@ use std::{ops::Range, time::Duration};
 use aws_sigv4::http_request::{
     PayloadChecksumKind, PercentEncodingMode, SigningSettings, UriPathNormalizationMode,
 };
+use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http::{Response, header};
+use md5::{Digest, Md5};
 use tenure_aws_types::AwsValues;
+use tokio::task::spawn_blocking;
 use zeroize::Zeroizing;
 
 use super::{
@@ -17,12 +20,22 @@ use super::{
     sign_request,
 };
 use crate::{
-    https::{Delivery, EgressPolicy, HttpClient, build_request},
-    limits::{OUTBOUND_REQUEST_MS_MAX, S3_ATTEMPTS_MAX, S3_RESPONSE_BYTES_MAX, S3_TRANSFER_MS_MAX},
+    https::{Delivery, EgressPolicy, HttpClient, SendError, build_request},
+    limits::{
+        OUTBOUND_REQUEST_MS_MAX, RETRY_WINDOW_MS_MAX, S3_RESPONSE_BYTES_MAX, S3_RETRIES_MAX,
+        S3_TRANSFER_MS_MAX,
+    },
+    retry::RetryPolicy,
 };
 
-/// The delay between two attempts of a request.
-const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// The transient errors that S3 can report with status 200 or 400. `BadDigest` means that a part
+/// was corrupted in transit.
+const TRANSIENT_CODES: [&str; 4] = [
+    "BadDigest",
+    "InternalError",
+    "ServiceUnavailable",
+    "SlowDown",
+];
 
 /// A bucket, and the credentials to access it.
 #[derive(Clone)]
@@ -80,7 +93,7 @@ impl Bucket {
                 query: &query,
                 ..Call::default()
             };
-            let page = self.send_for_xml(&call).await?;
+            let page = self.send(&call, parse_xml).await?;
 
             for (key, size) in page.all("Key").zip(page.all("Size")) {
                 let size = size.parse();
@@ -109,7 +122,8 @@ impl Bucket {
             is_transfer: true,
             ..Call::default()
         };
-        Ok(self.send(&call).await?.into_body())
+        self.send(&call, |response| Ok(response.body().clone()))
+            .await
     }
 
     /// Deletes an object. Succeeds even if it does not exist.
@@ -120,7 +134,7 @@ impl Bucket {
             key,
             ..Call::default()
         };
-        self.send(&call).await.map(drop)
+        self.send(&call, |_| Ok(())).await
     }
 
     /// Starts an upload. `headers` apply to the object, such as its server-side encryption.
@@ -137,7 +151,7 @@ impl Bucket {
             headers,
             ..Call::default()
         };
-        let response = self.send_for_xml(&call).await?;
+        let response = self.send(&call, parse_xml).await?;
         let id = response
             .get("UploadId")
             .ok_or("S3 CreateMultipartUpload returned no upload ID")?;
@@ -151,18 +165,27 @@ impl Bucket {
     /// Uploads the next part. Every part but the last must have at least 5 MiB.
     pub async fn upload_part(&self, upload: &mut Upload, body: Bytes) -> Result<(), String> {
         let number = (upload.parts.len() + 1).to_string();
+
+        // A bucket with Object Lock retention rejects a part that has no digest.
+        let part = body.clone();
+        let digest = spawn_blocking(move || STANDARD.encode(Md5::digest(&part))).await;
+        let digest = digest.map_err(|_| "failed to compute the digest of a part")?;
+
         let call = Call {
             action: "UploadPart",
             method: "PUT",
             key: &upload.key,
             query: &[("partNumber", &number), ("uploadId", &upload.id)],
+            headers: &[("content-md5", &digest)],
             body,
             is_transfer: true,
-            ..Call::default()
         };
-        let response = self.send(&call).await?;
-        let etag = response.headers().get(header::ETAG);
+        let etag = self.send(&call, |response| {
+            Ok(response.headers().get(header::ETAG).cloned())
+        });
+        let etag = etag.await?;
         let etag = etag
+            .as_ref()
             .and_then(|etag| etag.to_str().ok())
             .ok_or("S3 UploadPart returned no ETag")?;
         upload.parts.push(etag.to_owned());
@@ -186,7 +209,7 @@ impl Bucket {
             body: xml.into(),
             is_transfer: true,
         };
-        self.send_for_xml(&call).await.map(drop)
+        self.send(&call, parse_xml).await.map(drop)
     }
 
     /// Discards an upload and its parts.
@@ -198,41 +221,38 @@ impl Bucket {
             query: &[("uploadId", &upload.id)],
             ..Call::default()
         };
-        self.send(&call).await.map(drop)
+        self.send(&call, |_| Ok(())).await
     }
 
-    async fn send_for_xml(&self, call: &Call<'_>) -> Result<AwsValues, String> {
-        let body = self.send(call).await?.into_body();
-        let values = query::parse_response(200, body.trim_ascii_start())
-            .map_err(|error| call.error_message(&error.into_message()))?;
-        // S3 reports an error with status 200 if it has already sent the headers.
-        match values.get("Code") {
-            Some(code) => Err(call.error_message(code)),
-            None => Ok(values),
-        }
-    }
-
-    async fn send(&self, call: &Call<'_>) -> Result<Response<Bytes>, String> {
-        let mut attempts = 1;
-        loop {
-            match self.send_once(call).await {
-                Ok(response) => return Ok(response),
-                Err(error) if attempts == S3_ATTEMPTS_MAX || !error.is_transient() => {
-                    return Err(call.error_message(&error.into_message()));
-                }
-                Err(_) => tokio::time::sleep(RETRY_DELAY * attempts).await,
+    /// Sends a request with retries, and passes a successful response to `parse`.
+    async fn send<T>(
+        &self,
+        call: &Call<'_>,
+        parse: fn(&Response<Bytes>) -> Result<T, AwsError>,
+    ) -> Result<T, String> {
+        let parse = |response: &Response<Bytes>| {
+            if !response.status().is_success() {
+                // This returns an error for every status but 200.
+                query::parse_response(response.status().as_u16(), response.body())?;
             }
-            attempts += 1;
-        }
+            parse(response)
+        };
+        let attempt =
+            || async { query::classify(self.send_once(call).await, parse, &TRANSIENT_CODES) };
+
+        // The window outlasts a retry that times out.
+        let window = call.time_limit() + Duration::from_millis(RETRY_WINDOW_MS_MAX);
+        let policy = RetryPolicy::within(Delivery::Repeatable, S3_RETRIES_MAX, window);
+        let result = policy.run(attempt).await;
+        result.map_err(|error| format!("S3 {} failed: {}", call.action, error.into_message()))
     }
 
-    async fn send_once(&self, call: &Call<'_>) -> Result<Response<Bytes>, AwsError> {
+    async fn send_once(&self, call: &Call<'_>) -> Result<Response<Bytes>, SendError> {
         let endpoint = AwsEndpoint {
             url: format!("{}{}", self.endpoint.url, call.path_and_query()),
             region: self.endpoint.region.clone(),
         };
-        let client = HttpClient::shared(&endpoint.url, &self.ca_certs, EgressPolicy::AllowHttp)
-            .map_err(AwsError::NotSent)?;
+        let client = HttpClient::shared(&endpoint.url, &self.ca_certs, EgressPolicy::AllowHttp)?;
 
         let mut headers: Vec<_> = call
             .headers
@@ -246,10 +266,9 @@ impl Bucket {
             &headers,
             &call.body,
         );
-        headers.extend(signed.map_err(AwsError::NotSent)?);
+        headers.extend(signed?);
 
-        let mut request = build_request(call.method, &endpoint.url, &headers, call.body.clone())
-            .map_err(AwsError::NotSent)?;
+        let mut request = build_request(call.method, &endpoint.url, &headers, call.body.clone())?;
         // Some servers require a length even for an empty body.
         if matches!(call.method, "POST" | "PUT") {
             request
@@ -257,25 +276,27 @@ impl Bucket {
                 .insert(header::CONTENT_LENGTH, call.body.len().into());
         }
 
-        let time_limit_ms = if call.is_transfer {
-            S3_TRANSFER_MS_MAX
-        } else {
-            OUTBOUND_REQUEST_MS_MAX
-        };
-        let time_limit = Duration::from_millis(time_limit_ms);
         let response = client.send(
             request,
             Delivery::Repeatable,
             S3_RESPONSE_BYTES_MAX,
-            time_limit,
+            call.time_limit(),
         );
-        let response = response.await?.map(|body| body.to_bytes());
+        Ok(response.await?.map(|body| body.to_bytes()))
+    }
+}
 
-        if !response.status().is_success() {
-            // This returns an error for every status but 200.
-            query::parse_response(response.status().as_u16(), response.body())?;
-        }
-        Ok(response)
+/// Parses an XML response. S3 reports an error with status 200 if it has already sent the headers.
+fn parse_xml(response: &Response<Bytes>) -> Result<AwsValues, AwsError> {
+    let values = query::parse_response(200, response.body().trim_ascii_start())?;
+
+    match values.get("Code") {
+        Some(code) => Err(AwsError::Rejected {
+            status: 200,
+            code: code.to_owned(),
+            message: values.get("Message").unwrap_or("status 200").to_owned(),
+        }),
+        None => Ok(values),
     }
 }
 
@@ -294,8 +315,13 @@ impl Call<'_> {
         }
     }
 
-    fn error_message(&self, problem: &str) -> String {
-        format!("S3 {} failed: {problem}", self.action)
+    /// Returns the time limit of one attempt.
+    fn time_limit(&self) -> Duration {
+        Duration::from_millis(if self.is_transfer {
+            S3_TRANSFER_MS_MAX
+        } else {
+            OUTBOUND_REQUEST_MS_MAX
+        })
     }
 }
 

@@ -2,31 +2,27 @@
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
-use http::{Response, StatusCode, header::RETRY_AFTER};
+use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tenure_core::outbound::HttpsRequest;
 use tenure_outbound::{
-    https::{Delivery, EgressPolicy, HttpClient},
-    limits::OUTBOUND_RESPONSE_BYTES_MAX,
-    retry::Backoff,
+    https::{EgressPolicy, FullResponse, HttpClient},
+    retry::Verdict,
 };
 use tenure_tls::{ServerVerifier, client_config_builder};
 use tenure_url::HttpUrl;
-use time::{OffsetDateTime, format_description::well_known::Rfc2822};
 use tokio::time::{Instant, sleep_until};
 use zeroize::Zeroizing;
 
-use crate::limits::{SEAL_REQUEST_MS_MAX, SEAL_REQUEST_RETRIES_MAX, SEAL_RETRY_AFTER_MS_MAX};
+use crate::{limits::SEAL_RETRY_AFTER_MS_MAX, seal::provider::request::Attempts};
 
 /// A body's initial capacity. Reallocating it would leave a copy of a secret in memory.
 const BODY_CAPACITY: usize = 16 * 1_024;
-/// The time that must remain for a request after waiting for `Retry-After`.
-const RESPONSE_ALLOWANCE: Duration = Duration::from_secs(2);
 
 type Body = Zeroizing<Vec<u8>>;
 
@@ -135,17 +131,11 @@ impl Request {
         })
     }
 
-    async fn send_once(&self, deadline: Instant) -> Result<Response<Body>, String> {
+    fn client(&self) -> Result<HttpClient, String> {
         let url =
             HttpUrl::parse(&self.http.url).map_err(|error| format!("invalid URL: {error}"))?;
         let tls = || Ok(client_config_builder(ServerVerifier::new(&[])?)?.with_no_client_auth());
-        // No pooled connection may keep the root key in a buffer.
-        let client = HttpClient::new(&url, self.policy, tls, None)?;
-        let time_limit = deadline.saturating_duration_since(Instant::now());
-        let delivery = Delivery::AtMostOnce;
-        let body_max = OUTBOUND_RESPONSE_BYTES_MAX;
-        let response = client.request_with_headers(&self.http, delivery, body_max, time_limit);
-        response.await.map_err(|error| error.problem)
+        HttpClient::new(&url, self.policy, tls, None)
     }
 }
 
@@ -197,39 +187,39 @@ impl Service {
 
     /// Sends a request, which must be harmless to repeat, and returns the body of its response.
     pub async fn send_raw(&self, request: &Request) -> Result<Body, ServiceError> {
-        let deadline = Instant::now() + Duration::from_millis(SEAL_REQUEST_MS_MAX);
-        let last_start = deadline - RESPONSE_ALLOWANCE;
-        let mut backoff = Backoff::new(SEAL_REQUEST_RETRIES_MAX, last_start);
+        let client = request
+            .client()
+            .map_err(|problem| format!("{}: {problem}", self.name))?;
+        let attempts = Attempts::new(&client, &request.http);
+        let response = attempts.policy().run(|| self.attempt(&attempts)).await?;
 
-        loop {
-            self.wait_until_allowed(last_start).await?;
-            let response = request
-                .send_once(deadline)
-                .await
-                .map_err(|problem| format!("{}: {problem}", self.name))?;
-            let status = response.status();
-            if status.is_success() {
-                return Ok(response.into_body());
-            }
-
-            let is_transient = matches!(status.as_u16(), 408 | 429 | 500 | 502..=504);
-            let delay = response
-                .headers()
-                .get(RETRY_AFTER)
-                .filter(|_| is_transient)
-                .and_then(|value| retry_after(value.to_str().ok()?, SystemTime::now()));
-            let until = delay.map(|delay| Instant::now() + delay);
-            self.hold_back(until);
-
-            let is_in_time = until.is_none_or(|until| until <= last_start);
-            if !(is_transient && is_in_time && backoff.wait().await) {
-                let message = request.describe_error(response.body());
-                return Err(ServiceError {
-                    problem: format!("{} responded {}: {message}", self.name, status.as_u16()),
-                    is_unauthenticated: status == StatusCode::UNAUTHORIZED,
-                });
-            }
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response.into_body());
         }
+        let message = request.describe_error(response.body());
+        Err(ServiceError {
+            problem: format!("{} responded {}: {message}", self.name, status.as_u16()),
+            is_unauthenticated: status == StatusCode::UNAUTHORIZED,
+        })
+    }
+
+    async fn attempt(&self, attempts: &Attempts<'_>) -> (Result<FullResponse, String>, Verdict) {
+        if let Err(problem) = self.wait_until_allowed(attempts.last_start()).await {
+            return (Err(problem), Verdict::Final);
+        }
+
+        let sent = attempts.send_once().await;
+        let verdict = Verdict::for_result(&sent);
+        let delay_max = Duration::from_millis(SEAL_RETRY_AFTER_MS_MAX);
+        self.hold_back(
+            verdict
+                .retry_after()
+                .map(|delay| Instant::now() + delay.min(delay_max)),
+        );
+
+        let result = sent.map_err(|error| format!("{}: {}", self.name, error.problem));
+        (result, verdict)
     }
 
     async fn wait_until_allowed(&self, last_start: Instant) -> Result<(), String> {
@@ -260,36 +250,9 @@ impl Service {
     }
 }
 
-/// Parses a `Retry-After` header, which holds seconds or a date, and limits the delay.
-fn retry_after(value: &str, now: SystemTime) -> Option<Duration> {
-    let until_date = || {
-        let date = OffsetDateTime::parse(value, &Rfc2822).ok()?;
-        let date = u64::try_from(date.unix_timestamp()).ok()?;
-        Some(date.saturating_sub(now.duration_since(UNIX_EPOCH).ok()?.as_secs()))
-    };
-    let seconds = value.parse().ok().or_else(until_date)?;
-    Some(Duration::from_secs(seconds).min(Duration::from_millis(SEAL_RETRY_AFTER_MS_MAX)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn retry_after_is_seconds_or_a_date_and_is_limited() {
-        let now = UNIX_EPOCH + Duration::from_secs(784_111_770);
-        for (value, seconds) in [
-            ("3", Some(3)),
-            ("18446744073709551615", Some(300)),
-            ("Sun, 06 Nov 1994 08:49:37 GMT", Some(7)),
-            ("Sun, 06 Nov 1994 08:00:00 GMT", Some(0)),
-            ("-1", None),
-            ("soon", None),
-        ] {
-            let expected = seconds.map(Duration::from_secs);
-            assert_eq!(retry_after(value, now), expected, "{value}");
-        }
-    }
 
     #[test]
     fn errors_omit_secrets_that_the_server_echoes() {

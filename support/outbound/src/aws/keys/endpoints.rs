@@ -6,7 +6,7 @@ use tenure_aws_types::AwsEndpoint;
 use super::CredentialChain;
 
 /// The region used if neither the configuration nor the environment sets one.
-const DEFAULT_REGION: &str = "us-east-1";
+pub const DEFAULT_REGION: &str = "us-east-1";
 
 /// A service that the node calls for itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +55,17 @@ impl CredentialChain {
         endpoint
     }
 
+    /// Returns the STS URL for a web identity exchange in `region`, and the environment's own if that
+    /// differs. A firewall or the account's settings may allow only the second.
+    pub(super) async fn web_identity_urls(&self, region: Option<&str>) -> (String, Option<String>) {
+        let region = region.map(str::to_owned);
+        let regional = self.endpoint(AwsService::Sts, region, None).await.url;
+        let default = self.endpoint(AwsService::Sts, None, None).await.url;
+
+        let fallback = (default != regional).then_some(default);
+        (regional, fallback)
+    }
+
     fn url_from_env(&self, service: &str) -> Option<String> {
         if is_true(self.env("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS")) {
             return None;
@@ -79,6 +90,40 @@ pub(super) fn is_true(setting: Option<String>) -> bool {
 mod tests {
     use super::{AwsService::*, *};
 
+    fn chain(variables: &'static str) -> CredentialChain {
+        CredentialChain::new(move |name| {
+            let mut pairs = variables.split(' ').filter_map(|pair| pair.split_once('='));
+            pairs.find_map(|(key, value)| (key == name).then(|| value.to_owned()))
+        })
+    }
+
+    #[tokio::test]
+    async fn web_identity_uses_the_callers_region_and_then_the_environments() {
+        const GLOBAL: &str = "https://sts.amazonaws.com/";
+        const IRELAND: &str = "https://sts.eu-west-1.amazonaws.com/";
+        const BEIJING: &str = "https://sts.cn-north-1.amazonaws.com.cn/";
+
+        for (variables, region, expected) in [
+            ("", None, (GLOBAL, None)),
+            ("", Some("cn-north-1"), (BEIJING, Some(GLOBAL))),
+            ("AWS_REGION=eu-west-1", None, (IRELAND, None)),
+            ("AWS_REGION=eu-west-1", Some("eu-west-1"), (IRELAND, None)),
+            (
+                "AWS_REGION=eu-west-1",
+                Some("cn-north-1"),
+                (BEIJING, Some(IRELAND)),
+            ),
+            (
+                "AWS_ENDPOINT_URL_STS=sts",
+                Some("eu-west-1"),
+                ("https://sts", None),
+            ),
+        ] {
+            let (url, fallback) = chain(variables).web_identity_urls(region).await;
+            assert_eq!((url.as_str(), fallback.as_deref()), expected, "{variables}");
+        }
+    }
+
     #[tokio::test]
     async fn endpoints_follow_the_sdk_variables() {
         const FIPS: &str = "AWS_USE_FIPS_ENDPOINT=true AWS_REGION=us-gov-west-1";
@@ -101,10 +146,7 @@ mod tests {
             (URLS, S3, Some("own.example"), "own.example"),
             (IGNORED, S3, None, "s3.us-east-1.amazonaws.com/"),
         ] {
-            let chain = CredentialChain::new(move |name| {
-                let mut pairs = variables.split(' ').filter_map(|pair| pair.split_once('='));
-                pairs.find_map(|(key, value)| (key == name).then(|| value.to_owned()))
-            });
+            let chain = chain(variables);
             let endpoint = chain.endpoint(service, None, url.map(str::to_owned)).await;
             assert_eq!(endpoint.url, format!("https://{expected}"), "{variables}");
         }

@@ -7,19 +7,24 @@ use std::{
 };
 
 use serde::Deserialize;
-use tenure_aws_types::AwsKeys;
+use tenure_aws_types::{AwsKeys, AwsValues};
 use tenure_core::{
     outbound::HttpsRequest,
     types::{Secret, UnixMillis},
 };
 use tenure_url::HttpUrl;
+use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use super::{AwsService, CredentialChain, ResolvedKeys, endpoints::is_true, files::Profile};
+use super::{CredentialChain, ResolvedKeys, endpoints::is_true, files::Profile};
 use crate::{
-    aws::query::{AwsError, FORM_CONTENT_TYPE, encode_form, parse_response},
-    https::{Delivery, EgressPolicy, request},
-    limits::{AWS_METADATA_MS_MAX, OUTBOUND_REQUEST_MS_MAX},
+    aws::query::{self, AwsError, FORM_CONTENT_TYPE, encode_form},
+    https::{Delivery, EgressPolicy, request_timeout, request_with_headers},
+    limits::{
+        AWS_CREDENTIALS_RETRIES_MAX, AWS_METADATA_MS_MAX, OUTBOUND_REQUEST_MS_MAX,
+        OUTBOUND_RESPONSE_BYTES_MAX,
+    },
+    retry::{RetryPolicy, Verdict},
 };
 
 /// The base URL of the ECS container credentials endpoint.
@@ -81,17 +86,29 @@ async fn fetch_metadata(
         ca_certs: String::new(),
     };
 
-    let time_limit = Duration::from_millis(AWS_METADATA_MS_MAX);
-    let result = request(
-        &outgoing,
-        EgressPolicy::Metadata,
-        Delivery::AtMostOnce,
-        time_limit,
-    )
-    .await;
-    match result.map_err(|error| error.problem)? {
-        (200, body) => Ok(body),
-        (status, _) => Err(format!("{url} returned status {status}")),
+    let deadline = Instant::now() + Duration::from_millis(AWS_METADATA_MS_MAX);
+    let attempt = || async {
+        let sent = request_with_headers(
+            &outgoing,
+            EgressPolicy::Metadata,
+            Delivery::AtMostOnce,
+            OUTBOUND_RESPONSE_BYTES_MAX,
+            request_timeout(deadline),
+        )
+        .await;
+        // The endpoint is local, so one that does not respond is absent.
+        let verdict = match &sent {
+            Ok(_) => Verdict::for_result(&sent),
+            Err(_) => Verdict::Final,
+        };
+        (sent, verdict)
+    };
+
+    let policy = RetryPolicy::new(Delivery::Repeatable, AWS_CREDENTIALS_RETRIES_MAX, deadline);
+    let response = policy.run(attempt).await.map_err(|error| error.problem)?;
+    match response.status().as_u16() {
+        200 => Ok(response.into_body()),
+        status => Err(format!("{url} returned status {status}")),
     }
 }
 
@@ -100,6 +117,7 @@ impl CredentialChain {
     pub(super) async fn try_web_identity(
         &self,
         profile: &Profile,
+        region: Option<&str>,
     ) -> Result<Option<ResolvedKeys>, String> {
         let setting = |variable, name| self.env(variable).or_else(|| profile.get(name));
         let Some(file) = setting("AWS_WEB_IDENTITY_TOKEN_FILE", "web_identity_token_file") else {
@@ -114,7 +132,6 @@ impl CredentialChain {
             .map_err(|error| format!("failed to read {file}: {error}"))?;
         let session = setting("AWS_ROLE_SESSION_NAME", "role_session_name");
 
-        let sts = self.endpoint(AwsService::Sts, None, None).await;
         let body = encode_form(
             [
                 ("Action", "AssumeRoleWithWebIdentity"),
@@ -125,28 +142,13 @@ impl CredentialChain {
             ]
             .into_iter(),
         );
-        let outgoing = HttpsRequest {
-            method: "POST",
-            url: sts.url,
-            headers: vec![(
-                "content-type".to_owned(),
-                Zeroizing::new(FORM_CONTENT_TYPE.to_owned()),
-            )],
-            body: Zeroizing::new(body.as_bytes().to_vec()),
-            ca_certs: self.ca_certs().await?,
+
+        let (url, fallback) = self.web_identity_urls(region).await;
+        let values = match (self.exchange(&url, &body).await, fallback) {
+            (Err(problem), Some(url)) => self.exchange(&url, &body).await.map_err(|_| problem)?,
+            (result, _) => result?,
         };
 
-        let time_limit = Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
-        let result = request(
-            &outgoing,
-            EgressPolicy::AllowHttp,
-            Delivery::AtMostOnce,
-            time_limit,
-        )
-        .await;
-        let (status, body) = result.map_err(|error| error.problem)?;
-
-        let values = parse_response(status, &body).map_err(AwsError::into_message)?;
         let required_value = |name| {
             values
                 .get(name)
@@ -161,6 +163,25 @@ impl CredentialChain {
                 session_token: Some(Secret::new(required_value("SessionToken")?)),
             },
         }))
+    }
+
+    /// Sends an `AssumeRoleWithWebIdentity` request. Repeating it only creates an unused session.
+    async fn exchange(&self, url: &str, body: &str) -> Result<AwsValues, String> {
+        let outgoing = HttpsRequest {
+            method: "POST",
+            url: url.to_owned(),
+            headers: vec![(
+                "content-type".to_owned(),
+                Zeroizing::new(FORM_CONTENT_TYPE.to_owned()),
+            )],
+            body: Zeroizing::new(body.as_bytes().to_vec()),
+            ca_certs: self.ca_certs().await?,
+        };
+
+        let deadline = Instant::now() + Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
+        let retries_max = AWS_CREDENTIALS_RETRIES_MAX;
+        let result = query::send(&outgoing, Delivery::Repeatable, retries_max, deadline).await;
+        result.map_err(AwsError::into_message)
     }
 
     /// Fetches credentials from the EKS or ECS container endpoint.
@@ -203,7 +224,10 @@ impl CredentialChain {
     }
 
     /// Fetches the instance's region.
-    pub(super) async fn instance_region(&self) -> Result<String, String> {
+    ///
+    /// # Errors
+    /// The metadata service is disabled, unreachable or failing.
+    pub async fn instance_region(&self) -> Result<String, String> {
         let region = self.imds_session().await?.get(IMDS_REGION_PATH).await?;
         Ok(String::from_utf8_lossy(&region).trim().to_owned())
     }
