@@ -175,6 +175,7 @@ class WaitingStandby(OldCluster):
         self.verify_on(others, "a new standby waits")
         wait_for("the health problem", lambda: b"cluster_version_too_low" in waiting.request("GET", "sys/health").body)
         check_serves_nothing(waiting)
+        check("cannot be undone" in waiting.cli("status").stdout, "the status does not announce the raise")
         check(not waiting.call("GET", "sys/seal-status")["sealed"], f"{waiting.name} has sealed itself")
         self.check_version(self.release.cluster_version)
 

@@ -5,13 +5,16 @@ use std::time::Duration;
 use clap::Args;
 use serde::Serialize;
 use tenure_client::proto::{HaStatus, Problem, SealStatus};
-use tenure_core::cluster_version::RAISE_COMMAND;
+use tenure_core::cluster_version::{ClusterVersion, RAISE_COMMAND};
 
 use super::common::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
     output::{Report, key_values, time},
 };
+
+/// A server that supports a higher cluster version raises older data to this one by itself.
+const MINIMUM: u32 = ClusterVersion::MINIMUM.get();
 
 /// Flags of `tenure status`.
 #[derive(Args, Clone, Debug, Default)]
@@ -216,6 +219,12 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
     match (ha.cluster_version, ha.pending_cluster_version) {
         (0, _) => {}
         (version, 0) => rows.push(("Cluster Version", version.to_string())),
+        (version, pending) if version < MINIMUM && pending > MINIMUM => {
+            let text = format!(
+                "{version} (an unsealed leader raises it to {MINIMUM}, which cannot be undone)"
+            );
+            rows.push(("Cluster Version", text));
+        }
         (version, pending) => {
             let text = format!("{version} (raise to {pending} is pending: {RAISE_COMMAND})");
             rows.push(("Cluster Version", text));
