@@ -173,7 +173,7 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
   ),
   cluster_version_too_low: runbook(
     "The cluster version is too low for this node",
-    "operations/upgrades.md#if-you-start-090-too-early",
+    "operations/upgrades.md#if-you-start-the-new-release-too-early",
     "Raise the cluster version on the active node. Until then, this node serves no requests.",
   ),
   expiration_held: runbook(

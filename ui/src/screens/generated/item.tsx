@@ -29,9 +29,10 @@ import { RotationCard } from "./rotation-view";
 import { slug, type TabContext } from "./tab-context";
 import { callOf, TaskView } from "./task";
 
-/** Leaves out what a transit key's type does not support, and a second revocation. */
+/** Leaves out what a transit key does not support, and a second revocation. */
 function applies({ path }: Task, data: Data | undefined): boolean {
   if (path === "revoke") return !data?.revocation_time;
+  if (path === "keys/*/rotate") return data?.imported_key_allow_rotation !== false;
   if (/^(encrypt|decrypt|rewrap|datakey)\//.test(path)) return data?.supports_encryption !== false;
   return !path.startsWith("sign/") || data?.supports_signing !== false;
 }
