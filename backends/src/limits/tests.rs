@@ -62,6 +62,7 @@ fn documented_data_limits_match_the_constants() {
         bytes(POLICY_TEXT_BYTES_MAX),
         count(POLICY_PATHS_MAX),
         count(POLICY_PARAMETERS_MAX),
+        bytes(EVENT_PATTERN_BYTES_MAX),
         count(HCL_NESTING_MAX),
         count(CAPABILITY_PATHS_MAX),
         count(EXPLAINED_PATHS_MAX),
