@@ -2,8 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
-use tenure_backends::MountKind;
+use tenure_backends::{
+    MountKind,
+    secrets::transit::key_wrap::{self, OaepHash},
+};
 
 use super::{
     data::{self, matches},
@@ -51,6 +55,7 @@ impl<'a> Twin<'a> {
 
         twin.mount_every_backend().await;
         twin.run_script("content.txt").await;
+        twin.import_transit_key().await;
         twin.run_script("credentials.txt").await;
         twin
     }
@@ -74,6 +79,19 @@ impl<'a> Twin<'a> {
             self.run_line(&format!("POST:sys/{table}/{path} {body}"))
                 .await;
         }
+    }
+
+    /// Wraps a key for this namespace's transit mount, and imports it.
+    async fn import_transit_key(&mut self) {
+        self.run_line("GET:transit/wrapping_key -> wrapping_key=/data/public_key")
+            .await;
+        let public_key = self.variables["wrapping_key"].replace("\\n", "\n");
+        let wrapped = key_wrap::wrap(&public_key, OaepHash::parse("").unwrap(), &[7; 32]);
+        self.variables
+            .insert("wrapped_key".to_owned(), STANDARD.encode(wrapped.unwrap()));
+
+        self.run_line(r#"POST:transit/keys/imported/import {"ciphertext": "<wrapped_key>"}"#)
+            .await;
     }
 
     /// Sends the requests of a file with the root token. Each must succeed.
