@@ -31,9 +31,13 @@ def guide_listener(setting: str) -> dict[str, str]:
 
 
 @contextlib.contextmanager
-def from_guide(heading: str, home: Path, nodes: Sequence[str]) -> Iterator[str]:
-    """Yields the URL of a proxy. Only its addresses, paths, user and worker count are changed."""
+def from_guide(heading: str, home: Path, nodes: Sequence[str], omit: str = "") -> Iterator[str]:
+    """Yields the URL of a proxy. Only its addresses, paths, user and worker count are changed.
+
+    `omit` is a directive to leave out.
+    """
     [(_, config)] = guide_blocks(heading)
+    config = config.replace(omit, "")
     program = heading.split()[0].lower()
     [port] = free_ports(1)
 

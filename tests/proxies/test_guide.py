@@ -172,6 +172,22 @@ class Guide(ProxyTest):
                 self.assertEqual(self.request(connection, "POST", path, snapshot), (204, b""))
                 self.wait_until_ready()
 
+    def test_a_lone_client_gets_past_a_sealed_node(self) -> None:
+        """Without other traffic, nginx's default rotation can send every retry to the same node."""
+        home, nodes = self.cluster.home, self.cluster.addresses
+        url = self.enterContext(from_guide("nginx", home, nodes, omit="random;"))
+        self.cluster.restart_sealed(self.cluster.active_first()[-1])
+
+        for client in (*SDKS, "cli"):
+            with self.subTest(client):
+                secret = f"lone-{client}"
+                driver = None if client == "cli" else self.connect(self.driver(client), url)
+                for _ in range(6):
+                    if driver:
+                        driver.call("kv_put", path=secret, data={"key": "abc"})
+                    else:
+                        self.cli(url, "write", f"secret/metadata/{secret}", "max_versions=3")
+
     def test_rolling_restart_and_leader_kill(self) -> None:
         writers: dict[str, Writer] = {}
         cli_watches: dict[str, Path] = {}

@@ -39,6 +39,23 @@ class FailoverTest(ScriptedTest):
         kv.put("a", {"k": "v"})
         self.assertNotEqual(other.requests["PutSecret"][-1], first)
 
+    def test_a_node_that_responds_is_not_checked_again_between_retries(self) -> None:
+        # With three requests per attempt, a round-robin proxy keeps choosing one of three nodes.
+        written: list[Step] = [kv_pb2.PutSecretResponse(version=1)]
+        server = ScriptedServer(
+            self,
+            Check=[[Empty()]],
+            PutSecret=[[SEALED], [SEALED], [SEALED], written],
+            Watch=[[SEALED], [SEALED], [SEALED], [changes("a", 7, True), self.hang()]],
+        )
+        kv = self.client(server.address).kv
+
+        self.assertEqual(kv.put("a", {"k": "v"}), 1)
+        self.assertEqual(len(server.requests["Check"]), 1)
+
+        next(kv.watch("a"))
+        self.assertEqual(len(server.requests["Check"]), 1 + len(server.requests["Watch"]))
+
     def test_a_login_is_resent_only_if_it_was_not_applied(self) -> None:
         server = ScriptedServer(self, LoginUserpass=[[SEALED], [LOGIN], [LOST], [LOGIN]])
         client = self.client(self.dead_address(), server.address)

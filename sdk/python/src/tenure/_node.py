@@ -14,7 +14,7 @@ from weakref import WeakSet
 import grpc
 
 from ._cleanup import best_effort
-from ._errors import ConfigError
+from ._errors import ConfigError, TenureError
 from ._tls_files import TlsContent
 from ._version import __version__
 
@@ -60,7 +60,7 @@ class Connection:
         # The calls in progress, including streams that are being opened.
         self.users = 0
         self.streams: WeakSet[Stream] = WeakSet()
-        # Whether the last attempt of a unary call on this channel succeeded.
+        # Whether a server responded to the last attempt on this channel, even with an error.
         self.is_responsive = False
         # The monotonic time from which a timeout replaces the channel.
         self.replaceable_at = math.inf
@@ -113,9 +113,14 @@ class Node:
             channel = grpc.secure_channel(self._target, tls.credentials(), list(options.items()))
         return Connection(channel)
 
-    def record_failure(self) -> None:
-        """Makes the next attempt check the node first."""
+    def record_failure(self, traffic: Traffic, error: TenureError | None) -> None:
+        """Makes the next attempt check the node first, unless the error is a server's response.
+
+        Needless checks do harm: a round-robin proxy can send them to the healthy nodes, and every
+        retry to the same sealed one.
+        """
         self.connections[Traffic.CALLS].is_responsive = False
+        self.connections[traffic].is_responsive = error is not None and error.reason is not None
 
 
 def _parse_address(address: str) -> tuple[bool, str]:

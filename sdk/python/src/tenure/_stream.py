@@ -70,7 +70,7 @@ class ResumingStream(Generic[M]):
                         continue
                 if not may_retry(error):
                     raise
-                caller.transport.fail_over(self._node)
+                caller.transport.fail_over(self._node, Traffic.STREAMS, error)
                 delay = backoff.next()
                 is_last = time.monotonic() + delay >= deadline
                 misconfiguration.record(error, is_last)
@@ -95,7 +95,7 @@ class ResumingStream(Generic[M]):
         """
         transport = self._caller.transport
         self._call = None
-        transport.fail_over(self._node)
+        transport.fail_over(self._node, Traffic.STREAMS, None)
 
         if silences > len(transport.nodes) and not request.HasField("start_revision"):
             error = UnavailableError("the watch got no response; check whether a proxy buffers it")

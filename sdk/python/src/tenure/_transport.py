@@ -180,9 +180,9 @@ class Transport:
     def preferred(self) -> Node:
         return self.nodes[self._preferred]
 
-    def fail_over(self, failed: Node) -> None:
+    def fail_over(self, failed: Node, traffic: Traffic, error: TenureError | None) -> None:
         """Moves to the next node, unless another thread already has."""
-        failed.record_failure()
+        failed.record_failure(traffic, error)
         index = self._preferred
         if self.nodes[index] is failed:
             self._preferred = (index + 1) % len(self.nodes)
@@ -247,9 +247,9 @@ class Transport:
                     raise
 
                 if call.is_for_one_node:
-                    node.record_failure()
+                    node.record_failure(Traffic.CALLS, error)
                 else:
-                    self.fail_over(node)
+                    self.fail_over(node, Traffic.CALLS, error)
                 attempts += 1
                 if isinstance(error, DeadlineExceededError):
                     # The call may be slow on every node.
