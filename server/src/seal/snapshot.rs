@@ -101,13 +101,10 @@ impl Sealer {
             check_decrypts(provider, &stored, snapshot).await,
             known_root,
         ) {
-            // The provider may decrypt with a key that the cluster has since left. Keep the current
-            // seal, as the restore would otherwise undo a migration.
+            // The provider may decrypt with a key that the cluster has since left. Unless it rules
+            // that out, keep the current seal, as the restore would otherwise undo a migration.
             (Ok(()), Some(root))
-                if provider
-                    .is_configured_key(&stored)
-                    .await
-                    .is_ok_and(|is| !is) =>
+                if !matches!(provider.is_configured_key(&stored).await, Ok(true)) =>
             {
                 return encrypt_and_verify(provider, &root).await.map(Some);
             }

@@ -20,6 +20,7 @@ use tenure_outbound::{
         signature,
     },
     https::{EgressPolicy, FullResponse, HttpClient},
+    retry::is_transient_status,
 };
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
@@ -128,11 +129,31 @@ impl AwsKms {
         region: &str,
         plaintext: &[u8],
     ) -> Result<EncryptResponse, ProviderError> {
+        parse(region, &self.send_encrypt(region, plaintext).await?)
+    }
+
+    async fn send_encrypt(
+        &self,
+        region: &str,
+        plaintext: &[u8],
+    ) -> Result<FullResponse, ProviderError> {
         let input = EncryptRequest {
             key_id: self.config.key_id.clone(),
             plaintext: STANDARD.encode(plaintext),
         };
-        self.call(region, "Encrypt", &input).await
+        self.send(region, "Encrypt", &input).await
+    }
+
+    /// Encrypts the probe. Returns `None` if KMS rejects the configured key in this region for good.
+    async fn probe(&self, region: &str) -> Result<Option<EncryptResponse>, ProviderError> {
+        let response = self.send_encrypt(region, PROBE).await?;
+
+        let status = response.status();
+        let may_pass_later = is_transient_status(status.as_u16()) || is_transient(&response);
+        if status.is_client_error() && !may_pass_later {
+            return Ok(None);
+        }
+        parse(region, &response).map(Some)
     }
 
     async fn decrypt(
@@ -146,7 +167,8 @@ impl AwsKms {
             ciphertext_blob: STANDARD.encode(&stored.sealed),
         };
 
-        let response = self.call(region, "Decrypt", &input).await;
+        let response = self.send(region, "Decrypt", &input).await;
+        let response = response.and_then(|response| parse(region, &response));
         response.map_err(|error| match key_region(&key_id) {
             Some(own) if own != region => provider_error(format!(
                 "the root key is encrypted with a single-Region key in {own}, but this node uses \
@@ -161,7 +183,8 @@ impl AwsKms {
     ///
     /// The replicas of a multi-Region key count as one key, so that nodes in different regions do
     /// not keep rewrapping the root key. Only the first region can show that the key has changed:
-    /// elsewhere, the same alias may name an unrelated key.
+    /// elsewhere, the same alias may name an unrelated key. A region that does not respond may still
+    /// have the stored key, so its outage is an error.
     async fn compare_key(
         &self,
         regions: Regions,
@@ -171,11 +194,16 @@ impl AwsKms {
             replica_arn(&probe.key_id, "") == replica_arn(&stored.key_id, "")
         };
 
-        let result = self.encrypt(&regions.first, PROBE).await.map(is_same);
+        let mut result = self.encrypt(&regions.first, PROBE).await.map(is_same);
         if !matches!(result, Ok(true)) {
             for region in regions.fallbacks {
-                if self.encrypt(&region, PROBE).await.is_ok_and(is_same) {
-                    return (Ok(true), region);
+                match self
+                    .probe(&region)
+                    .await
+                    .map(|probe| probe.is_some_and(is_same))
+                {
+                    Ok(true) => return (Ok(true), region),
+                    fallback => result = result.and(fallback),
                 }
             }
         }
@@ -197,12 +225,12 @@ impl AwsKms {
             .await
     }
 
-    async fn call<Q: Serialize, A: for<'a> Deserialize<'a>>(
+    async fn send(
         &self,
         region: &str,
         action: &str,
-        input: &Q,
-    ) -> Result<A, ProviderError> {
+        input: &impl Serialize,
+    ) -> Result<FullResponse, ProviderError> {
         let mut body = Zeroizing::new(Vec::with_capacity(REQUEST_CAPACITY));
         serde_json::to_writer(&mut *body, input).map_err(provider_error)?;
 
@@ -253,20 +281,25 @@ impl AwsKms {
         let response = Attempts::new(&client, &https_request)
             .send(is_transient)
             .await;
-        let response = response.map_err(|error| provider_error(error.problem))?;
-
-        let status = response.status().as_u16();
-        if status != 200 {
-            let KmsError { code, message } = KmsError::from_response(&response);
-            return Err(provider_error(format!(
-                "AWS KMS in {region} responded {status}: {code} {message}"
-            )));
-        }
-
-        // Omit the parser's error, which may quote the response.
-        serde_json::from_slice(response.body())
-            .map_err(|_| provider_error("failed to parse the AWS KMS response"))
+        response.map_err(|error| provider_error(error.problem))
     }
+}
+
+fn parse<A: for<'a> Deserialize<'a>>(
+    region: &str,
+    response: &FullResponse,
+) -> Result<A, ProviderError> {
+    let status = response.status().as_u16();
+    if status != 200 {
+        let KmsError { code, message } = KmsError::from_response(response);
+        return Err(provider_error(format!(
+            "AWS KMS in {region} responded {status}: {code} {message}"
+        )));
+    }
+
+    // Omit the parser's error, which may quote the response.
+    serde_json::from_slice(response.body())
+        .map_err(|_| provider_error("failed to parse the AWS KMS response"))
 }
 
 #[tonic::async_trait]

@@ -265,6 +265,24 @@ async fn neither_an_outage_nor_a_foreign_key_moves_the_root_key() {
 }
 
 #[tokio::test]
+async fn an_alias_is_followed_only_if_the_other_regions_respond() {
+    const OTHER_KEY: &str = r#"{"KeyId":"arn:aws:kms:eu-west-1:1:key/b","CiphertextBlob":""}"#;
+
+    for (in_us, is_outdated) in [
+        (("400 No", r#"{"__type":"NotFoundException"}"#), Some(true)),
+        (("429 Slow\r\nretry-after: 60", ""), None),
+        (("503 Down\r\nretry-after: 60", ""), None),
+    ] {
+        let (url, _) = scripted_server(&[("200 OK", OTHER_KEY), in_us]).await;
+        let (imds, _) = mock_server(|_| "eu-west-1").await;
+        let provider = provider_without_region((url, ALIAS), imds, &[]);
+
+        let result = provider.is_outdated(&stored_key(EU_REPLICA)).await;
+        assert_eq!(result.ok(), is_outdated, "{in_us:?}");
+    }
+}
+
+#[tokio::test]
 async fn only_transient_errors_are_retried() {
     for (status, body, is_retried) in [
         ("500 Down", r#"{"__type":"KMSInternalException"}"#, true),
