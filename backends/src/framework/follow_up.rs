@@ -92,7 +92,8 @@ pub enum FollowUp {
     Periodic {
         /// The mount.
         mount: MountId,
-        /// A warning for the write's response, in case the task fails or does not finish in time.
+        /// The reply's warning that the work is not done, which is removed once the task succeeds. The
+        /// copies of the reply that are saved for a retry or wrapped keep it.
         warning: String,
     },
     /// Like `Periodic`, but the response waits only briefly for the task, and gets no warning.

@@ -114,9 +114,9 @@ impl Pipeline {
             }
             FollowUp::Periodic { mount, warning } => {
                 if self.run_periodic(mount, context.deadline, context).await {
-                    Ok(response)
+                    Ok(without_warning(response, &warning))
                 } else {
-                    Ok(with_warning(response, warning))
+                    Ok(response)
                 }
             }
             FollowUp::StartPeriodic(mount) => {
@@ -156,13 +156,13 @@ impl Pipeline {
     }
 }
 
-/// Adds a warning to the response to a write, unless it is wrapped.
-fn with_warning(response: CallResponse, warning: String) -> CallResponse {
+/// Removes a warning from the response to a write, unless it is wrapped.
+fn without_warning(response: CallResponse, warning: &str) -> CallResponse {
     let Some(mut written) = response.message::<v1::WriteResponse>().cloned() else {
         return response;
     };
 
-    written.warnings.push(warning);
+    written.warnings.retain(|other| other != warning);
     CallResponse::new(written)
 }
 

@@ -153,9 +153,11 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.delete::<RotationIntent>("");
 
     // Delete the old key right away. The periodic task retries every minute until it is gone.
+    let warning = replaced.unconfirmed_warning();
+    warnings.push(warning.clone());
     request.follow_up(FollowUp::Periodic {
         mount: request.mount.id,
-        warning: replaced.unconfirmed_warning(),
+        warning,
     });
     Ok(Reply {
         warnings,

@@ -113,6 +113,7 @@ fn a_role_is_assumed_and_the_root_key_replaced() {
         let rotated = http.request("POST", "aws/config/rotate-root", "").await?.must_be(200)?;
         let new = rotated.text("/data/access_key")?;
         ensure!(new != moto.admin.id, "rotate-root returned the old access key");
+        ensure!(rotated.text("/warnings/0").is_err(), "a confirmed deletion has a warning");
         let old = moto.run(&moto.admin, "client('iam').list_users()").err();
         ensure!(old.is_some_and(|old| old.contains("InvalidClientTokenId")), "the old key works");
         let (issued, _) =

@@ -26,6 +26,15 @@ fn intercept(
 }
 
 #[test]
+fn the_reply_that_is_saved_for_a_retry_warns_about_the_old_key() {
+    let (mut cluster, _) = aws_cluster();
+
+    let rotated = cluster.request("aws/config/rotate-root", TestRequest::Write(b"{}"));
+    let warnings = rotated.unwrap().warnings;
+    assert!(matches!(&warnings[..], [only] if only.contains("K0 is not confirmed")));
+}
+
+#[test]
 fn the_new_key_deletes_an_old_key_that_cannot_delete_itself() {
     for code in ["InvalidClientTokenId", "NoSuchEntity", "AccessDenied"] {
         let (mut cluster, user) = aws_cluster();
