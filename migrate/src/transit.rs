@@ -177,7 +177,13 @@ async fn restore(
             .source
             .fields(&format!("{mount}backup/{key}"))
             .await?;
-        Zeroizing::new(text(&response, "backup").to_owned())
+        let backup = Zeroizing::new(text(&response, "backup").to_owned());
+        if source.allows_rotation() {
+            backup
+        } else {
+            // An earlier release ignores the restriction, and would then act on the period.
+            edit_backup(&backup, without_period).unwrap_or(backup)
+        }
     } else {
         source.backup(key)
     };
@@ -191,28 +197,35 @@ async fn restore(
     // A namespace's token cannot read the cluster version, so the rejection has to reveal it.
     match write(&backup).await {
         Err(error) if error.problem.contains("requires cluster version") => {
-            write(&with_rotation_allowed(&backup).ok_or(error)?).await
+            write(&edit_backup(&backup, with_rotation_allowed).ok_or(error)?).await
         }
         result => result,
     }
 }
 
-/// Removes the restriction from a backup, and the rotation period that it kept from taking effect.
-/// The backup is edited as text, because its numbers are too large for a JSON value.
-fn with_rotation_allowed(backup: &str) -> Option<Zeroizing<String>> {
-    const PERIOD: &str = r#""auto_rotate_period":"#;
-
+/// Changes a backup's JSON. It is edited as text, because its numbers are too large for a JSON value.
+fn edit_backup(backup: &str, edit: fn(&str) -> String) -> Option<Zeroizing<String>> {
     let json = Zeroizing::new(STANDARD.decode(backup).ok()?);
-    let json = Zeroizing::new(str::from_utf8(&json).ok()?.replace(
-        r#""AllowImportedKeyRotation":false"#,
-        r#""AllowImportedKeyRotation":true"#,
-    ));
-
-    let (before, after) = json.split_once(PERIOD)?;
-    let after = after.trim_start_matches(|c: char| c.is_ascii_digit());
-    let json = Zeroizing::new([before, PERIOD, "0", after].concat());
+    let json = Zeroizing::new(edit(str::from_utf8(&json).ok()?));
 
     Some(Zeroizing::new(STANDARD.encode(json.as_bytes())))
+}
+
+fn with_rotation_allowed(json: &str) -> String {
+    json.replace(
+        r#""AllowImportedKeyRotation":false"#,
+        r#""AllowImportedKeyRotation":true"#,
+    )
+}
+
+fn without_period(json: &str) -> String {
+    const PERIOD: &str = r#""auto_rotate_period":"#;
+
+    let Some((before, after)) = json.split_once(PERIOD) else {
+        return json.to_owned();
+    };
+    let after = after.trim_start_matches(|c: char| c.is_ascii_digit());
+    [before, PERIOD, "0", after].concat()
 }
 
 /// Returns whether Tenure is known to be below cluster version 10.

@@ -1,4 +1,4 @@
-"""Migrates transit keys that may not rotate into a cluster at version 9, and again after its raise."""
+"""Migrates transit keys that may not rotate into an earlier release, into this one at version 9, and after its raise."""
 
 from __future__ import annotations
 
@@ -46,17 +46,25 @@ def run(directory: Path, old: Path, new: Path) -> None:
         findings = json.loads(result.stdout)["findings"]
         return {path for finding in findings if "refuses to rotate" in finding["problem"] for path in finding["paths"]}
 
-    try:
-        for node, binary in ((source, new), (target, old), (target, new)):
-            node.stop()
-            node.start(binary)
-            node.activate()
-        import_keys(source)
-
-        check(reported("-dry-run") == set(KEYS), "the dry run does not predict the lost restriction")
+    def check_copies() -> None:
         check(reported() == set(KEYS), "the lost restriction is not reported")
         for path in KEYS:
             check(target.call("GET", path)["data"]["auto_rotate_period"] == 0, f"{path} will rotate by itself")
+
+    try:
+        for node, binary in ((source, new), (target, old)):
+            node.start(binary)
+            node.activate()
+        import_keys(source)
+        check_copies()
+
+        target.call("DELETE", "sys/mounts/transit")
+        target.stop()
+        target.start(new)
+        target.activate()
+
+        check(reported("-dry-run") == set(KEYS), "the dry run does not predict the lost restriction")
+        check_copies()
 
         check(target.cli("operator", "cluster-version", "raise").returncode == 0, "the raise failed")
         check(reported() == set(KEYS), "the unrestricted copies are not reported after the raise")
