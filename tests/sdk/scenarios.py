@@ -171,9 +171,9 @@ def generic_responses(s: Scenario) -> None:
     call, pki, transit = s.driver.call, f"{s.name}-pki", f"{s.name}-transit"
 
     s.cluster.call("POST", f"sys/mounts/{pki}", type="pki")
-    root = {"common_name": "Root", "key_type": "ec", "ttl": "24h", "unknown_field": 1}
+    root = {"common_name": "Root", "key_type": "ec", "ttl": "87600h"}
     created = call("write", path=f"{pki}/root/generate/internal", data=root)
-    assert any("unknown_field" in warning for warning in created["warnings"]), created
+    assert any("ttl" in warning.lower() for warning in created["warnings"]), created
     raw = call("read", path=f"{pki}/ca")["raw"]
     expect(base64.b64decode(raw["body"]), s.cluster.call_raw("GET", f"{pki}/ca"))
     expect((raw["content_type"], raw["status"]), ("application/pkix-cert", 200))
