@@ -242,6 +242,7 @@ pub fn prepare_forward(
         is_retry: context.is_retry,
         timeout_ms: timeout_ms(context.deadline, Instant::now()),
         trace_id: context.trace_id.clone(),
+        traceparent: String::new(),
         all_pages: context.options.list.all_pages,
         open_rekey: context.unauthenticated_access.rekey,
         open_generate_root: context.unauthenticated_access.generate_root,
