@@ -1,8 +1,10 @@
 """Helpers that the tests share."""
 
+import contextlib
 import logging
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TypeVar
 from unittest import mock
 
@@ -23,6 +25,8 @@ mock.patch("tenure._login.ATTEMPT_TIMEOUT_S", TIMEOUT_S).start()
 mock.patch("tenure._stream.ATTEMPT_TIMEOUT_S", TIMEOUT_S).start()
 mock.patch("tenure._renewal_batches._TIMEOUT_S", TIMEOUT_S).start()
 mock.patch("tenure._stream.SILENCE_MAX_S", 10 * TIMEOUT_S).start()
+# A polling thread that misses a call or a close must fail the test.
+mock.patch("tenure._poller.IDLE_MAX_S", 10 * TIMEOUT_S).start()
 mock.patch.dict(
     "tenure._node._CHANNEL_OPTIONS",
     {
@@ -45,6 +49,21 @@ def eventually(attempt: Callable[[], T | None]) -> T:
             last_error = error
         time.sleep(0.02)
     raise AssertionError(f"timed out; the last error was: {last_error}")
+
+
+@contextlib.contextmanager
+def polling_threads() -> Iterator[list[threading.Thread]]:
+    """Collects the threads that the current thread starts. gRPC starts one to poll a channel."""
+    threads: list[threading.Thread] = []
+    start, owner = threading.Thread.start, threading.current_thread()
+
+    def record(thread: threading.Thread) -> None:
+        if threading.current_thread() is owner:
+            threads.append(thread)
+        start(thread)
+
+    with mock.patch("threading.Thread.start", record):
+        yield threads
 
 
 def error_of(attempt: Callable[[], object], kind: type[T]) -> T | None:

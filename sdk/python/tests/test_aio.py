@@ -22,7 +22,7 @@ from scripted import (
     login,
     secret,
 )
-from support import TIMEOUT_S, eventually
+from support import TIMEOUT_S, eventually, polling_threads
 
 import tenure
 from tenure import aio
@@ -100,6 +100,41 @@ class AioTest(ScriptedTest, IsolatedAsyncioTestCase):
         await client.close()
         with self.assertRaises(tenure.ClosedError):
             await closed
+
+    async def test_consecutive_reads_share_a_thread_that_exits_with_the_client(self) -> None:
+        server = ScriptedServer(self, GetSecret=[[secret(1)]])
+        client = self.connect(server.address)
+
+        with polling_threads() as threads:
+            for _ in range(50):
+                await client.kv.get("a")
+
+        # A thread is replaced if a call finishes before its callback has been added.
+        self.assertIn(len(threads), range(1, 10))
+
+        await client.close()
+        await until(lambda: not any(thread.is_alive() for thread in threads))
+
+    async def test_the_thread_of_an_idle_client_exits_and_is_replaced(self) -> None:
+        self.enter(mock.patch("tenure._poller.IDLE_MAX_S", 0.01))
+        client = self.connect(ScriptedServer(self, GetSecret=[[secret(1)]]).address)
+
+        with polling_threads() as threads:
+            await client.kv.get("a")
+        await until(lambda: not any(thread.is_alive() for thread in threads))
+
+        self.assertEqual((await client.kv.get("a")).version, 1)
+
+    async def test_several_loops_share_a_client(self) -> None:
+        client = self.connect(ScriptedServer(self, GetSecret=[[secret(1)]]).address)
+
+        async def read() -> set[int]:
+            return {(await client.kv.get("a")).version for _ in range(20)}
+
+        others = [asyncio.to_thread(asyncio.run, read()) for _ in range(3)]
+
+        self.assertEqual(await asyncio.gather(read(), *others), [{1}] * 4)
+        self.assertEqual(await read(), {1})
 
     async def test_a_cancelled_wait_on_a_watch_loses_nothing(self) -> None:
         release = self.hang()

@@ -1,9 +1,10 @@
 """Tests a real fork, in an interpreter of its own."""
 
+import os
 import subprocess
 import sys
-import unittest
 
+from scripted import ScriptedServer, ScriptedTest, secret
 from support import TIMEOUT_S
 
 # The worker is still busy when the fork begins, as a session's is right after `close`.
@@ -31,8 +32,40 @@ if os.fork():
 tenure.Client("http://127.0.0.1:1").close()
 """
 
+# After the read, the parent's polling thread waits for another call.
+ASYNCIO_SCRIPT = f"""
+import asyncio, os, signal, sys, tenure.aio
 
-class ForkTest(unittest.TestCase):
+tenure._poller._EXIT_WAIT_S = {TIMEOUT_S}
+
+def read(client):
+    assert asyncio.run(client.kv.get("a")).version == 1
+
+client = tenure.aio.Client(sys.argv[1], timeout={TIMEOUT_S})
+for _ in range(3):
+    read(client)
+
+if os.fork():
+    status = os.waitstatus_to_exitcode(os.wait()[1])
+    read(client)
+    sys.exit(status)
+
+signal.alarm({TIMEOUT_S // 2})
+read(tenure.aio.Client(sys.argv[1], timeout={TIMEOUT_S}))
+os._exit(0)
+"""
+
+
+class ForkTest(ScriptedTest):
+    def test_a_child_can_connect_beside_an_idle_asyncio_client(self) -> None:
+        server = ScriptedServer(self, GetSecret=[[secret(1)]])
+        command = [sys.executable, "-c", ASYNCIO_SCRIPT, server.address]
+        env = {**os.environ, "GRPC_ENABLE_FORK_SUPPORT": "1"}
+
+        result = subprocess.run(command, env=env, capture_output=True, text=True, timeout=TIMEOUT_S)
+
+        self.assertEqual(result.returncode, 0, result.stderr)
+
     def test_a_child_can_connect_right_after_its_parent_closed_a_session(self) -> None:
         command = [sys.executable, "-c", SCRIPT]
         result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S)

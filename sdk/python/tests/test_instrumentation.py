@@ -16,7 +16,7 @@ from support import TIMEOUT_S, eventually
 
 import tenure
 from tenure import aio
-from tenure.v1 import lease_pb2
+from tenure.v1 import kv_pb2, lease_pb2
 
 Start = Callable[[], Any]
 
@@ -123,6 +123,34 @@ class WrappedServerStreamsTest(ScriptedTest):
         self.enter(mock.patch("tenure._stream.SILENCE_MAX_S", 0.2))
 
         self.assertEqual(next(watch).revision, 9)
+
+
+class WaitingInterceptorTest(ScriptedTest):
+    """An interceptor that inspects a result makes `future` wait for the polling thread."""
+
+    def test_an_asyncio_call_is_not_blocked_by_the_previous_one(self) -> None:
+        class WaitForWrites(grpc.UnaryUnaryClientInterceptor):
+            def intercept_unary_unary(self, start: Any, details: Any, request: Any) -> Any:
+                call = start(details, request)
+                if details.method.endswith("PutSecret"):
+                    call.result(TIMEOUT_S)
+                return call
+
+        def create_intercepted(*args: Any) -> grpc.Channel:
+            return grpc.intercept_channel(create(*args), WaitForWrites())
+
+        create = grpc.insecure_channel
+        self.enter(mock.patch("grpc.insecure_channel", create_intercepted))
+        written = kv_pb2.PutSecretResponse(version=2)
+        server = ScriptedServer(self, GetSecret=[[secret(1)]], PutSecret=[[written]])
+
+        async def use() -> None:
+            async with aio.Client(server.address, timeout=TIMEOUT_S) as client:
+                for _ in range(10):
+                    await client.kv.get("a")
+                    self.assertEqual(await client.kv.put("a", {"k": "v"}), 2)
+
+        asyncio.run(use())
 
 
 class AllStreamsWrappedTest(WrappedServerStreamsTest):

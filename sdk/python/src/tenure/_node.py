@@ -15,6 +15,7 @@ import grpc
 
 from ._cleanup import best_effort
 from ._errors import ConfigError, TenureError
+from ._poller import Poller
 from ._tls_files import TlsContent
 from ._version import __version__
 
@@ -57,6 +58,7 @@ class Connection:
 
     def __init__(self, channel: grpc.Channel) -> None:
         self.channel = channel
+        self.poller = Poller(channel)
         # The calls in progress, including streams that are being opened.
         self.users = 0
         self.streams: WeakSet[Stream] = WeakSet()
@@ -79,6 +81,7 @@ class Connection:
         return False
 
     def close(self) -> None:
+        self.poller.close()
         with best_effort("close a connection"):
             self.channel.close()
 

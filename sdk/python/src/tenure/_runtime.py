@@ -20,6 +20,7 @@ from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
 import grpc
 
 from ._cleanup import cancel
+from ._node import Connection
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -39,7 +40,7 @@ class Signal(set[Callable[[], None]]):
 
 class Runtime(Protocol):
     async def send(
-        self, channel: grpc.Channel, path: str, message: bytes, metadata: Metadata, timeout: float
+        self, connection: Connection, path: str, message: bytes, metadata: Metadata, timeout: float
     ) -> Reply:
         """Makes one attempt of a unary call."""
 
@@ -51,9 +52,9 @@ class Runtime(Protocol):
 
 class _Blocking:
     async def send(
-        self, channel: grpc.Channel, path: str, message: bytes, metadata: Metadata, timeout: float
+        self, connection: Connection, path: str, message: bytes, metadata: Metadata, timeout: float
     ) -> Reply:
-        method: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(path)
+        method: grpc.UnaryUnaryMultiCallable[bytes, bytes] = connection.channel.unary_unary(path)
         return method.with_call(message, timeout, metadata)
 
     async def wait_for(
@@ -71,12 +72,15 @@ class _Asyncio:
     """Uses the channels of the blocking API, which unlike those of `grpc.aio` belong to no loop."""
 
     async def send(
-        self, channel: grpc.Channel, path: str, message: bytes, metadata: Metadata, timeout: float
+        self, connection: Connection, path: str, message: bytes, metadata: Metadata, timeout: float
     ) -> Reply:
-        method: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(path)
-        call = method.future(message, timeout, metadata)
+        is_done = asyncio.Event()
+        call = connection.poller.start(
+            path, message, _setter(is_done), timeout=timeout, metadata=metadata
+        )
+
         try:
-            await completion(call)
+            await is_done.wait()
         except asyncio.CancelledError:
             cancel(call)
             raise
@@ -124,7 +128,7 @@ def _setter(event: asyncio.Event) -> Callable[..., None]:
     return set_event
 
 
-async def completion(future: Future[Any] | grpc.Future[Any]) -> None:
+async def completion(future: Future[Any]) -> None:
     """Waits until a future is done. Cancelling the wait leaves the future running."""
     is_done = asyncio.Event()
     future.add_done_callback(_setter(is_done))

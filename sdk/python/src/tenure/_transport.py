@@ -14,7 +14,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Iterator, Sequence
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import grpc
 from google.protobuf.message import DecodeError, Message
@@ -199,8 +199,8 @@ class Transport:
                 if not connection.is_responsive:
                     # Another thread may have closed the channel.
                     with contextlib.suppress(ValueError):
-                        check: Any = connection.channel.unary_unary(HEALTH_CHECK)
-                        checks.callback(cancel, check.future(b"", wait_for_ready=True))
+                        check = connection.poller.start(HEALTH_CHECK, b"", wait_for_ready=True)
+                        checks.callback(cancel, check)
             yield
 
     def metadata(self, token: Secret | None, namespace: str) -> Metadata:
@@ -358,7 +358,7 @@ class Transport:
     ) -> Reply:
         self.check_open()
         try:
-            return await runtime.send(connection.channel, path, message, metadata, timeout)
+            return await runtime.send(connection, path, message, metadata, timeout)
         except grpc.RpcError as failure:
             if failure.code() == StatusCode.DEADLINE_EXCEEDED:
                 self.redial(node, connection)
