@@ -110,7 +110,8 @@ func (n *node) newConnection(isForStreams bool) (*connection, *Error) {
 		security = grpc.WithTransportCredentials(handshaker{credentials.NewTLS(nil), n})
 	}
 	calls := &openCalls{}
-	conn, err := grpc.Dial("passthrough:///"+n.hostPort, security,
+	options := []grpc.DialOption{
+		security,
 		grpc.WithContextDialer(n.dial),
 		grpc.WithStreamInterceptor(calls.trackStream),
 		grpc.WithUserAgent("tenure-go"),
@@ -122,7 +123,12 @@ func (n *node) newConnection(isForStreams bool) (*connection, *Error) {
 			Backoff:           grpcbackoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second},
 			MinConnectTimeout: connectTimeout,
 		}),
-	)
+	}
+	if n.settings.stats != nil {
+		options = append(options, grpc.WithStatsHandler(n.settings.stats))
+	}
+
+	conn, err := grpc.Dial("passthrough:///"+n.hostPort, options...)
 	if err != nil {
 		return nil, n.convert(err, false)
 	}

@@ -8,6 +8,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"google.golang.org/grpc/stats"
 )
 
 const (
@@ -28,6 +30,7 @@ type settings struct {
 	token     Secret
 	timeout   time.Duration
 	log       Logger
+	stats     stats.Handler
 	// attemptTimeout is how long a call first waits for one node before it tries another.
 	attemptTimeout time.Duration
 	// watchSilence and keepAliveSilence are how long a reader waits for a stream's next message.
@@ -112,6 +115,15 @@ func WithTimeout(timeout time.Duration) Option {
 // WithLogger sets the logger. The default is slog's default logger, or before Go 1.21, package log.
 func WithLogger(logger Logger) Option {
 	return func(s *settings) { s.log = logger }
+}
+
+// WithStatsHandler reports every gRPC call to a handler, such as otelgrpc.NewClientHandler(). That
+// includes each retry, health checks, streams and the background calls of sessions. Metadata that
+// the handler adds, such as traceparent, is sent to the server.
+//
+// The handler receives tokens in the headers and secrets in the messages, so it must record neither.
+func WithStatsHandler(handler stats.Handler) Option {
+	return func(s *settings) { s.stats = handler }
 }
 
 // WithCAFile trusts the CA certificates in a PEM file instead of the system's. The file is read
