@@ -156,13 +156,18 @@ fn check_build_context(files: &Files, findings: &mut Findings) -> TestResult {
     let manifest = fs::read_to_string(repository().join("Cargo.toml"))?;
     let members = manifest.lines().find_map(|line| line.strip_prefix("members = "));
     let members: Vec<String> = serde_json::from_str(members.ok_or("Cargo.toml has no members")?)?;
-    let others = ["Cargo.toml", "Cargo.lock", ".ci", ".ci/apt-install", ".ci/cargo", ".ci/setup"];
-    for needed in members.iter().map(String::as_str).chain(others) {
+    let cargo = ["Cargo.toml", "Cargo.lock", ".cargo"];
+    let scripts = [".ci", ".ci/apt-install", ".ci/cargo", ".ci/setup"];
+    for needed in members.iter().map(String::as_str).chain(cargo).chain(scripts) {
         findings
             .expect(!ignored.contains(&needed), || format!(".dockerignore leaves out {needed}"));
         findings.expect(repository().join(needed).exists(), || {
             format!("the build needs {needed}, which isn't there")
         });
     }
+
+    findings.expect(ignored.contains(&"!.cargo/config.toml"), || {
+        ".dockerignore leaves out .cargo/config.toml, which configures aws-lc".to_owned()
+    });
     Ok(())
 }

@@ -82,6 +82,7 @@ pub const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (DOCKERFILE, "rust:1.100", "rust:1.80", "is not Rust"),
     (DOCKERFILE, "make libclang-dev", "make", "packages of the image"),
     (".dockerignore", "target\n", "target\nraft\n", "leaves out raft"),
+    (".dockerignore", "!.cargo/config.toml\n", "", "configures aws-lc"),
     (GUIDE, "operator unseal", "operator unsael", "unsael"),
     (GUIDE, "remove-peer ", "remove-peer -name=", "remove-peer"),
     (RECOVERY_GUIDE, "operator unseal", "operator unsael", "unsael"),
