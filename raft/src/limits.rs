@@ -17,6 +17,8 @@ pub const FENCE_CLUSTER_VERSION: u32 = 7;
 pub const REMOVAL_CLUSTER_VERSION: u32 = 8;
 /// The cluster version from which a restore can correct the backup's records.
 pub const CORRECTIONS_CLUSTER_VERSION: u32 = 10;
+/// The cluster version from which the log has tails.
+pub const TAILS_CLUSTER_VERSION: u32 = 10;
 /// The `format` of a non-voter's join request.
 pub const NON_VOTER_JOIN_FORMAT: u32 = 2;
 /// How long raising the cluster version waits for the members' status, before and after the commit.
@@ -65,6 +67,10 @@ pub const LOG_BYTES_MAX: u64 = 384 << 20;
 pub const LOG_HOLD_DISK_FREE_BYTES: u64 = 1 << 30;
 /// Maximum appends and votes that share one fsync.
 pub const LOG_SYNC_JOBS_MAX: usize = 1024;
+/// The size of each of the log's two tails. Part of their format.
+pub const LOG_TAIL_BYTES: usize = 1 << 20;
+/// Maximum size of the entries that wait for the tails. A larger batch is written once, to the log.
+pub const LOG_TAIL_BATCH_BYTES_MAX: usize = 256 << 10;
 
 // ------------------------------------------------------------------- the peer port
 

@@ -3,6 +3,7 @@
 
 pub(crate) const LOG_DIR: &str = "log";
 pub(crate) const MARKER_FILE: &str = "marker";
+pub(crate) const TAIL_FILES: [&str; 2] = ["tail-0", "tail-1"];
 pub(crate) const STATE_DIR: &str = "state";
 pub(crate) const SNAPSHOTS_DIR: &str = "snapshots";
 pub(crate) const INCOMING_DIR: &str = "incoming";
@@ -24,6 +25,8 @@ pub const FOUNDER_KEY_FILE: &str = "founder.key";
 pub(super) const ENTRIES: &[&str] = &[
     LOG_DIR,
     MARKER_FILE,
+    TAIL_FILES[0],
+    TAIL_FILES[1],
     STATE_DIR,
     SNAPSHOTS_DIR,
     INCOMING_DIR,

@@ -25,14 +25,12 @@ pub enum Loss {
     /// The fsynced vote is missing. Voting again could elect two leaders in one term.
     #[error("this node's Raft vote was lost")]
     Vote,
-    /// The entry at the marker's index differs from the one that was fsynced.
-    #[error(
-        "the log entry at index {index} has term {found}, but the marker records term {marker}"
-    )]
+    /// An entry differs from the one that the marker or a tail records.
+    #[error("the log entry at index {index} has term {found}, but was stored with term {marker}")]
     Mismatch {
         /// Index of the entry.
         index: u64,
-        /// Term in the marker.
+        /// Term in the marker or the tail.
         marker: u64,
         /// Term in the log.
         found: u64,
@@ -40,6 +38,12 @@ pub enum Loss {
     /// Without a sound manifest, an unreadable table file may have held any change.
     #[error("the Raft log's manifest is damaged, and so is one of its table files")]
     Table,
+    /// The tails may have held the only copy of the last entries.
+    #[error(
+        "the files `tail-0` and `tail-1` are both missing or damaged, so the Raft log may lack its \
+         last entries"
+    )]
+    Tails,
     /// The marker at this path has this problem.
     #[error("the log marker {} is {}, so the Raft log cannot be verified", .0.display(), .1)]
     Marker(PathBuf, &'static str),

@@ -1,24 +1,26 @@
-//! The state that the log's handles share with its sync threads.
+//! The state that the log's handles share with its sync thread.
 
 use std::{
+    collections::BTreeMap,
     io,
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, atomic::AtomicU64},
     time::{Duration, Instant},
 };
 
+use bytes::Bytes;
 use rocksdb::{DB, Options, WriteBatch};
 use tokio::sync::watch;
 
-use super::{keys, memory::LogCache, sync::SYNC_THREADS};
+use super::{keys, memory::LogCache};
 use crate::{codec, data_dir::damage::Damage, rocks, state::AppliedInfo, types::LogId};
 
-/// State shared by the handles and the sync threads.
+/// State shared by the handles and the sync thread.
 pub(super) struct Inner {
     pub(super) data_dir: PathBuf,
     /// `None` if the database failed to open. Only a rewrite locks it for writing.
     pub(super) db: RwLock<Option<DB>>,
-    /// Held by each write outside of the sync threads, and by a rewrite. Raft's threads therefore
+    /// Held by each write outside of the sync thread, and by a rewrite. Raft's threads therefore
     /// never block on `db`.
     pub(super) write_gate: Arc<tokio::sync::Mutex<()>>,
     /// The state's position, once Raft runs.
@@ -30,12 +32,19 @@ pub(super) struct Inner {
     pub(super) memory: Mutex<LogCache>,
     /// Bytes appended since the last [`super::LogStore::reset_bytes`].
     pub(super) appended_bytes: AtomicU64,
-    pub(super) sync_timers: [SyncTimer; SYNC_THREADS],
+    pub(super) sync_timer: SyncTimer,
+    /// The tails' encoded entries, if the log is open for reading only. `db` may lack them.
+    pub(super) tail_entries: BTreeMap<u64, Bytes>,
 }
 
 impl Inner {
     /// Returns the state of a log that is open for reading only.
-    pub(super) fn read_only(data_dir: PathBuf, db: Option<DB>, memory: LogCache) -> Self {
+    pub(super) fn read_only(
+        data_dir: PathBuf,
+        db: Option<DB>,
+        memory: LogCache,
+        tail_entries: BTreeMap<u64, Bytes>,
+    ) -> Self {
         Self {
             data_dir,
             db: RwLock::new(db),
@@ -45,8 +54,14 @@ impl Inner {
             damage: None,
             memory: Mutex::new(memory),
             appended_bytes: AtomicU64::default(),
-            sync_timers: Default::default(),
+            sync_timer: SyncTimer::default(),
+            tail_entries,
         }
+    }
+
+    /// Returns the state's cluster version, once Raft runs.
+    pub(super) fn applied_cluster_version(&self) -> Option<u32> {
+        Some(self.applied.get()?.borrow().cluster_version)
     }
 
     /// Runs `access` on the database. Blocks while a rewrite replaces it.
@@ -95,9 +110,12 @@ impl Inner {
     }
 }
 
-/// Tracks when a thread started the fsyncs of its current job.
+/// Tracks when the sync thread started the fsyncs that it is waiting for.
 #[derive(Default)]
 pub(super) struct SyncTimer(Mutex<Option<Instant>>);
+
+/// Stops its timer when it is dropped.
+pub(super) struct RunningTimer<'a>(&'a SyncTimer);
 
 impl SyncTimer {
     pub fn pending_for(&self) -> Duration {
@@ -107,7 +125,18 @@ impl SyncTimer {
             .map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    pub(super) fn set(&self, since: Option<Instant>) {
+    pub fn start(&self) -> RunningTimer<'_> {
+        self.set(Some(Instant::now()));
+        RunningTimer(self)
+    }
+
+    fn set(&self, since: Option<Instant>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = since;
+    }
+}
+
+impl Drop for RunningTimer<'_> {
+    fn drop(&mut self) {
+        self.0.set(None);
     }
 }

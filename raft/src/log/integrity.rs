@@ -4,13 +4,11 @@ use std::{io, path::Path, sync::Arc};
 
 use rocksdb::properties;
 use tenure_platform::{blocking::spawn_blocking, limit, reached};
-use tokio::sync::watch;
 
-use super::{Inner, LogError, LogStore, StoredLog, sync::Job};
+use super::{Inner, LogError, LogStore, StoredLog, job::Job};
 use crate::{
     data_dir::{damage::Damage, fault::is_damage},
     rocks,
-    state::AppliedInfo,
 };
 
 /// Replaying this many rows takes a few milliseconds. Fewer are not worth a flush, because every eighth
@@ -18,12 +16,6 @@ use crate::{
 const REPLAYED_ROWS_MAX: u64 = 4_096;
 
 impl LogStore {
-    /// Lets replication wait for the repair of an unreadable entry that the state has applied. Any
-    /// other unreadable entry is an error, which stops Raft.
-    pub(crate) fn tolerate_damage_up_to(&self, applied: watch::Receiver<AppliedInfo>) {
-        let _ = self.inner.applied.set(applied);
-    }
-
     /// Returns the record of the log's damage.
     pub(crate) fn damage(&self) -> Option<&Arc<Damage>> {
         self.inner.damage.as_ref()
@@ -31,6 +23,9 @@ impl LogStore {
 
     /// Reads all files of the log at full speed. Returns the damage if a second read confirms it.
     pub(crate) async fn find_damage(&self) -> io::Result<Option<String>> {
+        // The checkpoint leaves nothing that only the tails hold.
+        self.sync().await?;
+
         self.on_blocking_thread(|inner| {
             let damage = inner.verify_files()?;
             if damage.is_some() {
@@ -119,7 +114,12 @@ impl Inner {
 }
 
 fn find_damage(data_dir: &Path) -> Result<Option<String>, LogError> {
-    let log = StoredLog::open(data_dir)?;
+    let log = StoredLog::open_running(data_dir)?;
+
+    if log.lost_tails > 0 {
+        let damage = "a tail file of the Raft log is missing or damaged";
+        return Ok(Some(damage.to_owned()));
+    }
 
     // A write-ahead file shows its damage by ending early.
     if log.loss.is_some() || log.slots.is_some_and(|slots| slots.has_invalid) {

@@ -2,8 +2,9 @@
 //!
 //! RocksDB silently truncates a damaged write-ahead log at the first unreadable record. A voter
 //! that loses acknowledged entries or a granted vote breaks Raft's safety. The marker is therefore
-//! written after each log fsync and before any acknowledgement. On open, a log that is behind the
-//! marker is rejected. **Invariant:** the marker is never ahead of the log.
+//! written after each log fsync, and before any acknowledgement that the [tails](super::tail) do not
+//! cover. On open, a log that is behind the marker is rejected. **Invariant:** the marker is never
+//! ahead of the log.
 //!
 //! The file holds two copies of its content (slots) in separate sectors, written alternately. A
 //! torn write leaves the other slot, which is older but still valid.
@@ -23,7 +24,9 @@ use crate::{
 const SLOT_STRIDE_BYTES: u64 = 4096;
 const SLOT_BYTES: usize = 64;
 const MAGIC: [u8; 4] = *b"TNMK";
-const MARKER_FORMAT: u32 = 1;
+const FORMAT_WITHOUT_TAILS: u32 = 1;
+/// Has the same layout. A release that would ignore the tails rejects it.
+const FORMAT_WITH_TAILS: u32 = 2;
 const HAS_LAST: u8 = 1;
 const HAS_VOTE: u8 = 2;
 const VOTE_COMMITTED: u8 = 4;
@@ -39,6 +42,8 @@ pub struct Mark {
     pub last: Option<LogId>,
     /// The last fsynced vote.
     pub vote: Option<Vote>,
+    /// Whether the tails exist, and so may hold later entries.
+    pub has_tails: bool,
 }
 
 impl Mark {
@@ -196,9 +201,15 @@ fn encode(sequence: u64, mark: &Mark) -> [u8; SLOT_BYTES] {
         (vote_term, vote_node) = (vote.leader_id.term, vote.leader_id.voted_for);
     }
 
+    let format = if mark.has_tails {
+        FORMAT_WITH_TAILS
+    } else {
+        FORMAT_WITHOUT_TAILS
+    };
+
     let mut bytes = [0; SLOT_BYTES];
     bytes[..4].copy_from_slice(&MAGIC);
-    bytes[4..8].copy_from_slice(&MARKER_FORMAT.to_be_bytes());
+    bytes[4..8].copy_from_slice(&format.to_be_bytes());
     for (position, number) in [sequence, index, term, vote_term, vote_node]
         .into_iter()
         .enumerate()
@@ -228,11 +239,11 @@ fn decode(bytes: &[u8; SLOT_BYTES]) -> io::Result<Option<(u64, Mark)>> {
     }
 
     let format = u32::from_be_bytes([bytes[4], bytes[5], bytes[6], bytes[7]]);
-    if format != MARKER_FORMAT {
+    if !(FORMAT_WITHOUT_TAILS..=FORMAT_WITH_TAILS).contains(&format) {
         return Err(io::Error::new(
             io::ErrorKind::Unsupported,
             format!(
-                "the log marker has format {format}, this build reads {MARKER_FORMAT}: \
+                "the log marker has format {format}, this build reads up to {FORMAT_WITH_TAILS}: \
                  upgrade this node"
             ),
         ));
@@ -248,7 +259,12 @@ fn decode(bytes: &[u8; SLOT_BYTES]) -> io::Result<Option<(u64, Mark)>> {
         }
     });
 
-    Ok(Some((read_u64(8), Mark { last, vote })))
+    let mark = Mark {
+        last,
+        vote,
+        has_tails: format == FORMAT_WITH_TAILS,
+    };
+    Ok(Some((read_u64(8), mark)))
 }
 
 #[cfg(test)]
@@ -259,6 +275,7 @@ mod tests {
         Mark {
             last: Some(LogId::new(3.into(), index)),
             vote: Some(Vote::new_committed(3, 7)),
+            has_tails: index.is_multiple_of(2),
         }
     }
 

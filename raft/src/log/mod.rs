@@ -1,12 +1,14 @@
 //! The Raft log and vote, stored in their own RocksDB database with a marker file next to it. The
 //! marker records the last fsynced log ID and vote, so that lost data is detected. An append or
-//! vote is never acknowledged before both are fsynced.
+//! vote is never acknowledged before both are fsynced, or else both tails.
 //!
-//! - [`inner`]: the state that the handles and the sync threads share.
+//! - [`inner`]: the state that the handles and the sync thread share.
 //! - [`keys`]: the keys of the database.
 //! - [`memory`]: in-memory metadata and the cache of recent entries.
-//! - [`sync`]: the threads that fsync and notify waiters.
+//! - [`sync`]: the thread that fsyncs and notifies waiters.
+//! - [`job`]: that thread's queue.
 //! - [`marker`]: the marker file.
+//! - [`tail`]: the two copies of the newest entries.
 //! - [`open`]: opens the log and detects lost data.
 //! - [`rewrite`]: replaces a damaged database with a copy of its live entries.
 //! - [`integrity`]: finds damage in an open log.
@@ -17,6 +19,7 @@
 mod error;
 mod inner;
 mod integrity;
+mod job;
 mod keys;
 pub mod marker;
 mod memory;
@@ -26,6 +29,7 @@ mod rewrite;
 mod sizes;
 mod stored;
 mod sync;
+pub mod tail;
 #[cfg(test)]
 mod tests;
 
@@ -35,6 +39,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use bytes::Bytes;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use rocksdb::WriteBatch;
 use tenure_platform::{
@@ -42,16 +47,17 @@ use tenure_platform::{
     pause_point,
     replica::report_durable_term,
 };
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot, watch};
 
 pub use self::{
     error::{LogError, Loss},
     reader::LogReader,
 };
 use self::{
-    inner::{Inner, SyncTimer},
+    inner::Inner,
+    job::{Job, QueuedRecord},
     marker::FORKED_INDEX,
-    sync::Job,
+    tail::Record,
 };
 pub(crate) use self::{
     open::{lock_exclusively, lock_out_writers},
@@ -61,26 +67,36 @@ use crate::{
     codec,
     database_stats::DatabaseStats,
     rocks,
+    state::AppliedInfo,
     types::{Entry, LogId, TypeConfig, Vote},
 };
 
-/// A handle to the sync threads. They exit when this is stopped or dropped.
+/// A handle to the sync thread. It exits when this is stopped or dropped.
 struct SyncHandle {
     jobs: JobSender<Job>,
-    threads: Mutex<Vec<Thread>>,
+    /// The bytes that queued records may still take.
+    record_budget: Arc<Semaphore>,
+    thread: Mutex<Option<Thread>>,
 }
 
 impl SyncHandle {
     fn stop(&self) {
-        // The send fails only if the threads have already exited.
+        // The send fails only if the thread has already exited.
         let _ = self.jobs.send(Job::Stop);
 
-        let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
-        for thread in threads.drain(..) {
-            if thread.join().is_err() {
-                tracing::error!("log sync thread panicked");
-            }
+        let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
+        if thread.take().is_some_and(|thread| thread.join().is_err()) {
+            tracing::error!("log sync thread panicked");
         }
+    }
+
+    /// Returns a record for the queue, unless it is empty or exceeds the budget.
+    fn admit(&self, record: Record) -> Option<QueuedRecord> {
+        let bytes: usize = record.entries.iter().map(Bytes::len).sum();
+        let bytes = u32::try_from(bytes).ok().filter(|bytes| *bytes > 0)?;
+
+        let permit = Arc::clone(&self.record_budget).try_acquire_many_owned(bytes);
+        permit.ok().map(|permit| QueuedRecord { record, permit })
     }
 }
 
@@ -107,6 +123,13 @@ impl LogStore {
     /// Resets the byte count after a snapshot has been requested.
     pub fn reset_bytes(&self) {
         self.inner.appended_bytes.store(0, Ordering::Relaxed);
+    }
+
+    /// Gives the log the state's position. Replication can then wait for the repair of an unreadable
+    /// entry that the state has applied; any other is an error, which stops Raft. The log also creates
+    /// its tails once the state's cluster version allows them.
+    pub(crate) fn observe_state(&self, applied: watch::Receiver<AppliedInfo>) {
+        let _ = self.inner.applied.set(applied);
     }
 
     /// Returns a reader.
@@ -140,11 +163,10 @@ impl LogStore {
         self.inner.memory().vote
     }
 
-    /// Returns how long the oldest job's fsyncs have been running, or zero if there is none. This is
+    /// Returns how long the current job's fsyncs have been running, or zero if there is none. This is
     /// the only sign of a hung disk.
     pub fn sync_pending_for(&self) -> Duration {
-        let timers = self.inner.sync_timers.iter();
-        timers.map(SyncTimer::pending_for).max().unwrap_or_default()
+        self.inner.sync_timer.pending_for()
     }
 
     /// Returns the last index to purge so that about `bytes` remain; `None` if the log is smaller.
@@ -191,7 +213,7 @@ impl LogStore {
         self.run_job(|done| Job::Sync { done }).await
     }
 
-    /// Syncs queued writes and stops the sync threads. Later writes fail. Blocks. The files are
+    /// Syncs queued writes and stops the sync thread. Later writes fail. Blocks. The files are
     /// closed when the last handle and reader are dropped.
     pub fn close(self) {
         self.sync.stop();
@@ -210,11 +232,12 @@ impl LogStore {
     }
 
     /// Writes entries to RocksDB, without an fsync, and makes them readable. Returns the last log
-    /// ID.
-    fn write_entries(&self, entries: Vec<Entry>) -> io::Result<Option<LogId>> {
+    /// ID, and the entries' record for the tails.
+    fn write_entries(&self, entries: Vec<Entry>) -> io::Result<(Option<LogId>, Record)> {
         let mut batch = rocks::batch_for(&entries);
-        let mut sizes = Vec::with_capacity(entries.len());
-        let mut previous = self.inner.memory().last;
+        let mut encoded = Vec::with_capacity(entries.len());
+        let before = self.inner.memory().last;
+        let mut previous = before;
         for entry in &entries {
             let index = entry.log_id.index();
             if previous.is_some_and(|previous| previous.index() + 1 != index) {
@@ -233,22 +256,28 @@ impl LogStore {
 
             let bytes = codec::encode_entry(entry);
             batch.put(keys::entry(index), &bytes);
-            sizes.push(bytes.len());
+            encoded.push(Bytes::from(bytes));
         }
 
         if !entries.is_empty() {
             self.inner.write(batch)?;
         }
-        let appended: usize = sizes.iter().sum();
+        let appended: usize = encoded.iter().map(Bytes::len).sum();
         self.inner
             .appended_bytes
             .fetch_add(appended as u64, Ordering::Relaxed);
 
         let mut memory = self.inner.memory();
-        for (entry, bytes) in entries.into_iter().zip(sizes) {
-            memory.push(entry, bytes);
+        for (entry, bytes) in entries.into_iter().zip(&encoded) {
+            memory.push(entry, bytes.len());
         }
-        Ok(memory.last)
+
+        let record = Record {
+            previous: before,
+            committed: memory.committed.filter(|id| Some(*id) <= memory.last),
+            entries: encoded,
+        };
+        Ok((memory.last, record))
     }
 }
 
@@ -315,9 +344,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let entries = entries.into_iter().collect();
 
         let gate = self.inner.write_gate.lock().await;
-        let last = self.write_entries(entries)?;
+        let (last, record) = self.write_entries(entries)?;
         if let Err(job) = self.sync.jobs.send(Job::Append {
             last,
+            record: self.sync.admit(record),
             done: callback,
         }) {
             job.reject(closed_error);

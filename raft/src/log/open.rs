@@ -1,8 +1,10 @@
-//! Opens the log, loads its in-memory state and checks it against the marker (a separate file that
-//! records the last fsynced log ID and vote). Only [`crate::storage`] may open it for writing, because
-//! RocksDB then deletes whatever it takes for the remains of a crash.
+//! Opens the log, loads its in-memory state, checks it against the marker (a separate file that
+//! records the last fsynced log ID and vote), and adds the entries that only the tails hold. Only
+//! [`crate::storage`] may open it for writing, because RocksDB then deletes whatever it takes for the
+//! remains of a crash.
 
 use std::{
+    collections::BTreeMap,
     io,
     path::Path,
     sync::{Arc, Mutex, OnceLock, RwLock, atomic::AtomicU64},
@@ -10,19 +12,25 @@ use std::{
 
 use fs_err::{File, OpenOptions, os::unix::fs::OpenOptionsExt};
 use openraft::LogIdOptionExt;
-use rocksdb::{DB, Options};
+use prost::Message;
+use rocksdb::{DB, Options, WriteBatch};
 use rustix::{
     fs::{FlockOperation, fcntl_lock},
     io::Errno,
 };
 use tenure_platform::blocking::job_queue;
 use tenure_proto::internal;
+use tokio::sync::Semaphore;
 
 use super::{
-    Inner, LogError, LogStore, Loss, SyncHandle, keys,
+    Inner, LogError, LogStore, Loss, SyncHandle,
+    inner::SyncTimer,
+    keys,
     marker::{Mark, Marker, Slots},
     memory::LogCache,
-    rewrite, sync,
+    rewrite,
+    sync::{self, Opened},
+    tail::{self, TailContents, TailFile},
 };
 use crate::{
     codec::{self, CodecError},
@@ -33,7 +41,7 @@ use crate::{
         files,
         layout::{LOG_DIR, MARKER_FILE},
     },
-    limits::FORMAT,
+    limits::{FORMAT, LOG_TAIL_BATCH_BYTES_MAX},
     rocks,
     storage::CheckedLog,
     types::{Entry, LogId, Vote},
@@ -76,7 +84,9 @@ impl LogStore {
         let db = DB::open(&options, &log_path)?;
         files::sync_dir(&log_path)?;
 
-        let mut memory = load_checked(Some(&db), marker.mark())?;
+        let tails = TailContents::read(data_dir, marker.mark())?;
+        let mut memory = load_checked(Some(&db), marker.mark(), &tails)?;
+        replay(&db, &tails, &memory)?;
         if db.get(keys::FORMAT)?.is_none() {
             db.put(keys::FORMAT, FORMAT.to_be_bytes())?;
             db.flush_wal(true)?;
@@ -104,29 +114,55 @@ impl LogStore {
             damage: Some(damage),
             memory: Mutex::new(memory),
             appended_bytes: AtomicU64::new(bytes),
-            sync_timers: Default::default(),
+            sync_timer: SyncTimer::default(),
+            tail_entries: BTreeMap::new(),
         });
 
+        let opened = Opened {
+            marker,
+            tails: TailFile::open_all(data_dir)?,
+            replayed: tails.last(),
+        };
         let (jobs, queue) = job_queue();
-        let threads = sync::spawn(&inner, marker, queue)?;
+        let thread = sync::spawn(&inner, opened, queue)?;
 
         Ok(Self {
             inner,
             sync: Arc::new(SyncHandle {
                 jobs,
-                threads: Mutex::new(threads),
+                record_budget: Arc::new(Semaphore::new(LOG_TAIL_BATCH_BYTES_MAX)),
+                thread: Mutex::new(Some(thread)),
             }),
         })
     }
 }
 
+/// Writes the tails' entries and commit index to the database. The sync thread makes them durable.
+fn replay(db: &DB, tails: &TailContents, memory: &LogCache) -> Result<(), rocksdb::Error> {
+    if tails.entries.is_empty() {
+        return Ok(());
+    }
+
+    let mut batch = WriteBatch::default();
+    for (index, entry) in tails.entries.range(memory.purged.next_index()..) {
+        batch.put(keys::entry(*index), entry);
+    }
+    if let Some(committed) = &memory.committed {
+        let committed = codec::log_id_to_proto(committed);
+        batch.put(keys::COMMITTED, committed.encode_to_vec());
+    }
+
+    db.write_opt(batch, &rocks::log_write())
+}
+
 /// Reads the marker of the database at `db_path`. A log that was never created has an empty one.
 pub(super) fn read_marker(data_dir: &Path, db_path: &Path) -> Result<Slots, LogError> {
     let path = data_dir.join(MARKER_FILE);
+    let has_tails = tail::FILES.iter().any(|name| data_dir.join(name).exists());
 
     if fs_err::exists(&path)? {
         Marker::read_slots(&path)
-    } else if database_dir::has_database_files(db_path)? {
+    } else if has_tails || database_dir::has_database_files(db_path)? {
         Err(Loss::Marker(path, "missing").into())
     } else {
         Ok(Slots::default())
@@ -205,12 +241,17 @@ pub(super) fn read_vote(db: &DB) -> Result<Option<Vote>, LogError> {
     Ok(Some(codec::vote_from_proto(&vote)))
 }
 
-/// Loads the in-memory state from the database, and checks it against the marker. An empty log needs
-/// no database.
-pub(super) fn load_checked(db: Option<&DB>, mark: Mark) -> Result<LogCache, LogError> {
-    let memory = db.map(load).transpose()?.unwrap_or_default();
+/// Loads the in-memory state from the database, checks it against the marker, and extends it to the
+/// tails' entries. An empty log needs no database.
+pub(super) fn load_checked(
+    db: Option<&DB>,
+    mark: Mark,
+    tails: &TailContents,
+) -> Result<LogCache, LogError> {
+    let mut memory = db.map(load).transpose()?.unwrap_or_default();
 
     check_against_marker(db, &memory, mark)?;
+    tails.extend_log(db, &mut memory)?;
     Ok(memory)
 }
 
@@ -251,8 +292,6 @@ fn current_entry(entries: &rocksdb::DBRawIterator<'_>) -> Result<Option<Entry>, 
 
 /// Rejects a log that is behind its marker.
 fn check_against_marker(db: Option<&DB>, memory: &LogCache, mark: Mark) -> Result<(), LogError> {
-    let term = |id: LogId| id.committed_leader_id().term;
-
     if let Some(synced) = mark
         .last
         .filter(|_| memory.purged.index() < mark.last.index())
@@ -267,16 +306,7 @@ fn check_against_marker(db: Option<&DB>, memory: &LogCache, mark: Mark) -> Resul
             .into());
         };
 
-        let stored = db.get(keys::entry(index))?;
-        let stored = stored.ok_or_else(|| io::Error::from(Fault::Gap(index)))?;
-        let found = codec::decode_entry(stored.into())?.log_id;
-        if found != synced {
-            return Err(LogError::Lost(Loss::Mismatch {
-                index,
-                marker: term(synced),
-                found: term(found),
-            }));
-        }
+        check_stored_id(db, synced)?;
     }
 
     if memory.vote >= mark.vote {
@@ -284,4 +314,23 @@ fn check_against_marker(db: Option<&DB>, memory: &LogCache, mark: Mark) -> Resul
     } else {
         Err(Loss::Vote.into())
     }
+}
+
+/// Fails unless the database has the entry `synced`, whose index is within the log's bounds.
+pub(super) fn check_stored_id(db: &DB, synced: LogId) -> Result<(), LogError> {
+    let term = |id: LogId| id.committed_leader_id().term;
+    let index = synced.index();
+
+    let stored = db.get(keys::entry(index))?;
+    let stored = stored.ok_or_else(|| io::Error::from(Fault::Gap(index)))?;
+    let found = codec::decode_entry(stored.into())?.log_id;
+    if found != synced {
+        return Err(LogError::Lost(Loss::Mismatch {
+            index,
+            marker: term(synced),
+            found: term(found),
+        }));
+    }
+
+    Ok(())
 }

@@ -81,6 +81,10 @@ impl LogReader {
         }
         let inner = Arc::clone(&self.inner);
         spawn_blocking(move || {
+            if !inner.tail_entries.is_empty() {
+                return read_singly(&inner, range, bytes_max);
+            }
+
             match inner.with_db(|db| read_disk(&inner, db, range.clone(), bytes_max)) {
                 Err(error) if is_damage(&error) => {
                     inner.record_if_damage(&error);
@@ -297,8 +301,12 @@ fn read_singly(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result
 }
 
 impl Inner {
-    /// Looks up an entry in the database. Blocks.
+    /// Looks up an entry in the tails' entries and the database. Blocks.
     pub(super) fn read_encoded(&self, index: u64) -> io::Result<Vec<u8>> {
+        if let Some(entry) = self.tail_entries.get(&index) {
+            return Ok(entry.to_vec());
+        }
+
         self.with_db(|db| db.get(keys::entry(index)))?
             .ok_or_else(|| Fault::Gap(index).into())
     }

@@ -16,6 +16,7 @@ use super::{
     memory::LogCache,
     open,
     rewrite::{self, Contents, REINDEXED_PREFIX},
+    tail::{self, TailContents, TailFile},
 };
 use crate::{
     codec,
@@ -23,6 +24,7 @@ use crate::{
         damage,
         database_dir::{self, UnlistedTables},
         fault::{Fault, is_damage},
+        files,
         layout::{DAMAGED_LOG_DIR, LOG_DIR, MARKER_FILE},
     },
     rocks, snapshot,
@@ -41,12 +43,23 @@ pub(crate) struct StoredLog {
     inner: Arc<Inner>,
     /// `None` if the marker is missing or corrupt.
     pub slots: Option<Slots>,
-    /// What the log lacks, compared with its marker.
+    /// The last entry that the tails hold beyond the marker.
+    pub tail_end: Option<LogId>,
+    /// How many tails are missing or have a damaged header.
+    pub lost_tails: usize,
+    /// What the log lacks, compared with its marker and its tails.
     pub loss: Option<Loss>,
     /// The fault that would fail [`super::LogStore::open`].
     pub fault: Option<Fault>,
     /// The files that `inner` reads, if they are not the log's own.
     _copy: Option<ReindexedCopy>,
+}
+
+/// Whether a process is writing to the log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Writer {
+    Stopped,
+    Running,
 }
 
 /// A temporary copy of a log, whose manifest RocksDB has rebuilt from the other files.
@@ -61,7 +74,15 @@ impl Drop for ReindexedCopy {
 impl StoredLog {
     /// Opens the files that the manifest lists. Fails only for errors that are not damage. Blocks.
     pub fn open(data_dir: &Path) -> Result<Self, LogError> {
-        Self::open_database(data_dir, &rewrite::database_path(&data_dir.join(LOG_DIR))?)
+        let path = rewrite::database_path(&data_dir.join(LOG_DIR))?;
+        Self::open_database(data_dir, &path, Writer::Stopped)
+    }
+
+    /// Like [`Self::open`], for a log that this process writes. Ignores the tails' records, which
+    /// change meanwhile.
+    pub(super) fn open_running(data_dir: &Path) -> Result<Self, LogError> {
+        let path = rewrite::database_path(&data_dir.join(LOG_DIR))?;
+        Self::open_database(data_dir, &path, Writer::Running)
     }
 
     /// Opens all readable files, whether or not the manifest lists them. Blocks.
@@ -93,7 +114,7 @@ impl StoredLog {
 
         database_dir::copy(path, copy, database_dir::is_write_ahead_file)?;
         damage::invalidate_record_types(copy)?;
-        let log = Self::open_database(data_dir, copy)?;
+        let log = Self::open_database(data_dir, copy, Writer::Stopped)?;
         let Some(loss) = log
             .loss
             .clone()
@@ -107,11 +128,11 @@ impl StoredLog {
         rocks::rebuild_log_manifest(copy)?;
         Ok(Self {
             loss: Some(loss),
-            ..Self::open_database(data_dir, copy)?
+            ..Self::open_database(data_dir, copy, Writer::Stopped)?
         })
     }
 
-    fn open_database(data_dir: &Path, path: &Path) -> Result<Self, LogError> {
+    fn open_database(data_dir: &Path, path: &Path, writer: Writer) -> Result<Self, LogError> {
         let (slots, mut loss) = match open::read_marker(data_dir, path) {
             Ok(slots) => (Some(slots), None),
             Err(LogError::Lost(loss)) => (None, Some(loss)),
@@ -122,6 +143,11 @@ impl StoredLog {
             mark.last = None;
         }
 
+        let mut tails = TailContents::read(data_dir, mark)?;
+        if writer == Writer::Running {
+            tails = tails.without_records();
+        }
+
         let mut db = None;
         let exists = fs_err::exists(path.join("CURRENT"))?;
         let mut open_as_a_start_does = || {
@@ -129,7 +155,7 @@ impl StoredLog {
                 database_dir::reject_false_wal(path)?;
                 db = Some(rocks::open_for_reading(path, &rocks::log_options()?)?);
             }
-            open::load_checked(db.as_ref(), mark)
+            open::load_checked(db.as_ref(), mark, &tails)
         };
 
         let mut fault = None;
@@ -153,10 +179,15 @@ impl StoredLog {
             open::check_format(&format)?;
         }
 
-        let memory = memory.unwrap_or_else(|| load_readable(db.as_ref(), mark));
+        let memory = memory.unwrap_or_else(|| load_readable(db.as_ref(), mark, &tails));
+        let (tail_end, lost_tails) = (tails.last(), tails.lost_files);
+        let inner = Inner::read_only(data_dir.to_owned(), db, memory, tails.entries);
+
         Ok(Self {
-            inner: Arc::new(Inner::read_only(data_dir.to_owned(), db, memory)),
+            inner: Arc::new(inner),
             slots,
+            tail_end,
+            lost_tails,
             loss,
             fault,
             _copy: None,
@@ -174,7 +205,7 @@ impl StoredLog {
 
     /// Looks up an entry, even outside the reader's bounds. Blocks.
     pub fn read_entry(&self, index: u64) -> io::Result<Entry> {
-        if !self.has_database() {
+        if !self.has_database() && !self.inner.tail_entries.contains_key(&index) {
             return Err(Fault::Gap(index).into());
         }
         self.inner.read_entry(index)
@@ -202,11 +233,15 @@ impl StoredLog {
             let mut entries = db.raw_iterator();
             entries.seek(keys::entry(indexes.start));
             for index in indexes {
-                if entries.key().and_then(keys::parse_index) != Some(index) {
-                    entries.status().map_err(io::Error::other)?;
+                if entries.key().and_then(keys::parse_index) == Some(index) {
+                    entries.next();
+                    continue;
+                }
+
+                entries.status().map_err(io::Error::other)?;
+                if !self.inner.tail_entries.contains_key(&index) {
                     return Err(Fault::Gap(index).into());
                 }
-                entries.next();
             }
             io::Result::Ok(())
         })
@@ -234,7 +269,7 @@ impl StoredLog {
     }
 
     /// Like [`Self::replace`], and adds a vote for a new term, and that term's first
-    /// `entries`. Keeps a copy of the old log. Blocks.
+    /// `entries`. Keeps a copy of the old log and its tails. Blocks.
     pub fn restart(&self, kept: Kept, vote: Vote, entries: &[Entry]) -> io::Result<()> {
         let data_dir = &self.inner.data_dir;
         let log_dir = data_dir.join(LOG_DIR);
@@ -243,13 +278,22 @@ impl StoredLog {
         let old = old.join(vote.leader_id.term.to_string());
         database_dir::remove(&old)?;
         database_dir::copy(&rewrite::database_path(&log_dir)?, &old, |_| true)?;
+        for name in tail::FILES {
+            if fs_err::exists(data_dir.join(name))? {
+                files::copy_file(&data_dir.join(name), &old.join(name))?;
+            }
+        }
 
         self.rewrite(kept, Some(vote), entries)?;
+        for tail in TailFile::open_all(data_dir).map_err(io::Error::other)? {
+            tail.zero()?;
+        }
 
         // The marker changes last, so that the node never starts without the new entries.
         let mark = Mark {
             last: entries.last().map(|entry| entry.log_id),
             vote: Some(vote),
+            has_tails: false,
         };
         Marker::create_with(&data_dir.join(MARKER_FILE), mark).map(drop)
     }
@@ -279,7 +323,7 @@ impl StoredLog {
 }
 
 /// Loads those of a damaged log's records that are readable.
-fn load_readable(db: Option<&DB>, mark: Mark) -> LogCache {
+fn load_readable(db: Option<&DB>, mark: Mark, tails: &TailContents) -> LogCache {
     let read_id = |key| open::read_log_id(db?, key).ok()?;
 
     // The marker has every vote that was acknowledged.
@@ -290,6 +334,6 @@ fn load_readable(db: Option<&DB>, mark: Mark) -> LogCache {
         mark.vote
     };
 
-    let committed = read_id(keys::COMMITTED);
+    let committed = read_id(keys::COMMITTED).max(tails.committed);
     LogCache::new(vote, committed, read_id(keys::PURGED), None, None)
 }

@@ -1,13 +1,12 @@
-//! The threads that make the log durable. One takes a batch of jobs from the queue, fsyncs the log,
-//! updates the marker (a separate file that records the last durable log ID and vote, to detect lost
-//! writes), and only then notifies the waiters. They also handle truncation and purges, to keep them
-//! in order.
+//! The thread that makes the log durable. It takes a batch of jobs from the queue, makes it durable in
+//! one of two ways, and only then notifies the waiters:
 //!
-//! Two threads take turns, so that the log's fsync for one batch overlaps the marker's for the batch
-//! before it. A thread locks the marker before it unlocks the queue, so no batch overtakes another.
-//! It keeps both locks for any other job.
+//! - A small batch of appends is written to both [tails](super::tail) at once.
+//! - Any other batch is a **checkpoint**: an fsync of the log, and then of the [marker](super::marker).
 //!
-//! After a failed fsync they reject every job: the disk's content is unknown, and a retry could
+//! It also handles truncations, purges and repairs, to keep them in order.
+//!
+//! After a failed fsync it rejects every job: the disk's content is unknown, and a retry could
 //! report success for bytes that were dropped.
 //!
 //! The functions are `async` only so that the simulator can run them as a task. On a real thread
@@ -15,434 +14,430 @@
 
 use std::{
     io,
-    sync::{Arc, OnceLock},
-    time::Instant,
+    sync::Arc,
+    time::{Duration, Instant},
 };
 
-use openraft::{LogIdOptionExt, storage::IOFlushed};
+use openraft::LogIdOptionExt;
 use prost::Message;
 use rocksdb::WriteBatch;
 use tenure_platform::{
-    blocking::{JobReceiver, Thread, simulated_fsync, spawn_worker, worker_lock},
+    blocking::{JobReceiver, Thread, simulated_fsync, spawn_worker},
     reached,
     replica::report_durable_index,
 };
-use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 
-use super::{Inner, inner::SyncTimer, keys, rewrite};
+use super::{
+    Inner,
+    job::{Job, SyncBatch, reply},
+    keys,
+    marker::{Mark, Marker},
+    rewrite,
+    tail::{self, NewTails, Record, TailFile, Tails},
+};
 use crate::{
     codec,
     data_dir::layout::MARKER_FILE,
-    limits::LOG_SYNC_JOBS_MAX,
-    log::marker::{Mark, Marker},
+    limits::TAILS_CLUSTER_VERSION,
     rocks,
-    types::{LogId, TypeConfig, Vote},
+    types::{LogId, Vote},
 };
 
-/// One for each fsync of a batch.
-pub(super) const SYNC_THREADS: usize = 2;
+/// The time between attempts to create the tails, as on a full disk.
+const CREATION_RETRY_DELAY: Duration = Duration::from_secs(60);
 
-type Done = oneshot::Sender<io::Result<()>>;
-
-/// A job for the sync threads.
-pub(super) enum Job {
-    /// Entries up to `last` were written to RocksDB: make them durable.
-    Append {
-        last: Option<LogId>,
-        done: IOFlushed<TypeConfig>,
-    },
-    /// Write a vote and make it durable.
-    Vote { vote: Vote, done: Done },
-    /// Make all earlier writes durable, including the commit index.
-    Sync { done: Done },
-    /// Truncate the log after `keep`.
-    Truncate { keep: Option<LogId>, done: Done },
-    /// Make the deletion of the entries up to `upto` durable, and drop their files.
-    Purge {
-        upto: LogId,
-        /// Whether `upto` is past the last entry, as after a snapshot install.
-        beyond_end: bool,
-        done: Done,
-    },
-    /// Raise the marker to the log's last entry and vote.
-    MarkAll { done: Done },
-    /// Record in the marker an acknowledged entry that the log has lost, so that the log fails to
-    /// open from now on.
-    MarkReverted { acknowledged: LogId, done: Done },
-    /// Replace the database with a copy of its live entries.
-    Rewrite {
-        gate: OwnedMutexGuard<()>,
-        done: Done,
-    },
-    /// Exit the threads.
-    Stop,
+/// The files of a log that was just opened.
+pub(super) struct Opened {
+    pub marker: Marker,
+    pub tails: Vec<TailFile>,
+    /// The last entry that the tails hold beyond the marker. The database has it too, without an fsync.
+    pub replayed: Option<LogId>,
 }
 
-impl Job {
-    /// Fails the job without running it.
-    pub fn reject(self, error: impl Fn() -> io::Error) {
-        match self {
-            Self::Append { done, .. } => done.io_completed(Err(error())),
-            Self::Vote { done, .. }
-            | Self::Sync { done }
-            | Self::Truncate { done, .. }
-            | Self::Purge { done, .. }
-            | Self::Rewrite { done, .. }
-            | Self::MarkAll { done }
-            | Self::MarkReverted { done, .. } => {
-                reply(done, Err(error()));
-            }
-            Self::Stop => {}
-        }
-    }
-}
-
-/// The appends and votes that share one fsync of the log, and one of the marker.
-#[derive(Default)]
-struct SyncBatch {
-    appends: Vec<IOFlushed<TypeConfig>>,
-    last: Option<LogId>,
-    /// The waiters for votes and plain syncs.
-    waiters: Vec<Done>,
-    vote: Option<Vote>,
-}
-
-impl SyncBatch {
-    /// Drains the queue up to the first job that cannot share an fsync.
-    fn collect(first: Job, queue: &mut JobReceiver<Job>) -> (Self, Option<Job>) {
-        let mut batch = Self::default();
-        let mut next = Some(first);
-        while let Some(job) = next.take() {
-            match job {
-                Job::Append { last, done } => {
-                    batch.last = last;
-                    batch.appends.push(done);
-                }
-                Job::Vote { vote, done } => {
-                    batch.vote = Some(vote);
-                    batch.waiters.push(done);
-                }
-                Job::Sync { done } => batch.waiters.push(done),
-                other => return (batch, Some(other)),
-            }
-
-            if batch.len() < LOG_SYNC_JOBS_MAX {
-                next = queue.try_recv();
-            }
-        }
-
-        (batch, None)
-    }
-
-    fn len(&self) -> usize {
-        self.appends.len() + self.waiters.len()
-    }
-
-    /// Notifies Raft of the appends' result.
-    fn complete_appends(&mut self, result: &io::Result<()>) {
-        if result.is_ok() && !self.appends.is_empty() {
-            report_durable_index(self.last.index().unwrap_or(0));
-        }
-
-        for done in self.appends.drain(..) {
-            done.io_completed(clone_result(result));
-        }
-    }
-}
-
-struct Shared {
-    inner: Arc<Inner>,
-    /// `None` once the log is closed. Its holder may fsync the log.
-    queue: Mutex<Option<JobReceiver<Job>>>,
-    marker: Mutex<Marker>,
-    /// The first failure.
-    failure: OnceLock<String>,
-}
-
-/// Starts the threads. They exit after [`Job::Stop`], or once the queue's sender is dropped.
+/// Starts the thread. It exits after [`Job::Stop`], or once the queue's sender is dropped.
 pub(super) fn spawn(
     inner: &Arc<Inner>,
-    marker: Marker,
+    opened: Opened,
     queue: JobReceiver<Job>,
-) -> io::Result<Vec<Thread>> {
-    let shared = Arc::new(Shared {
+) -> io::Result<Thread> {
+    let thread = SyncThread {
         inner: Arc::clone(inner),
-        queue: Mutex::new(Some(queue)),
-        marker: Mutex::new(marker),
-        failure: OnceLock::new(),
-    });
-
-    let start = |number| {
-        let shared = Arc::clone(&shared);
-        spawn_worker("raft-log-sync", SyncThread { shared, number }.run())
+        durable: opened.replayed.or(opened.marker.mark().last),
+        marker: opened.marker,
+        tails: None,
+        creation_failed_at: None,
+        follows_append: false,
+        failure: None,
     };
-    (0..SYNC_THREADS).map(start).collect()
+
+    spawn_worker("raft-log-sync", thread.run(opened.tails, queue))
 }
 
 struct SyncThread {
-    shared: Arc<Shared>,
-    number: usize,
-}
-
-impl Drop for SyncThread {
-    /// Fails later jobs after a panic. A batch that the other thread has started may still complete.
-    fn drop(&mut self) {
-        let _ = self.shared.failure.set(super::closed_error().to_string());
-    }
+    inner: Arc<Inner>,
+    marker: Marker,
+    /// While this is `None`, every batch is a checkpoint, and no file has a record.
+    tails: Option<Tails>,
+    creation_failed_at: Option<Instant>,
+    /// The last entry that the marker or the tails cover.
+    durable: Option<LogId>,
+    /// Whether the last batch only appended entries. The first append after any other write is a
+    /// checkpoint: its entry in the marker proves to a start that the earlier write has survived.
+    follows_append: bool,
+    /// The first failure.
+    failure: Option<String>,
 }
 
 impl SyncThread {
-    async fn run(self) {
+    async fn run(mut self, tails: Vec<TailFile>, mut queue: JobReceiver<Job>) {
+        let resumed = self.resume(tails).await;
+        self.record_failure(&resumed);
+
         loop {
-            let mut turn = worker_lock(&self.shared.queue).await;
-            let Some(queue) = turn.as_mut() else { return };
+            self.create_tails_if_due().await;
+
             let Some(first) = queue.recv().await else {
                 return;
             };
-            let (batch, exclusive_job) = SyncBatch::collect(first, queue);
+            let (batch, exclusive_job) = SyncBatch::collect(first, &mut queue);
+            self.run_batch(batch).await;
 
-            let began = Instant::now();
-            let logged = self.sync_log(&batch).await;
-            let mut marker = worker_lock(&self.shared.marker).await;
-
-            let Some(job) = exclusive_job else {
-                drop(turn);
-                self.finish(batch, logged, began, &mut marker).await;
-                continue;
-            };
-
-            self.finish(batch, logged, began, &mut marker).await;
-            match job {
-                Job::Stop => *turn = None,
-                job => self.run_exclusive(job, &mut marker).await,
+            match exclusive_job {
+                Some(Job::Stop) => return self.stop().await,
+                Some(job) => self.run_exclusive(job).await,
+                None => {}
             }
         }
     }
 
-    fn inner(&self) -> &Inner {
-        &self.shared.inner
-    }
+    /// Makes the replayed entries durable in the log, and only then removes them from the tails.
+    async fn resume(&mut self, tails: Vec<TailFile>) -> io::Result<()> {
+        self.checkpoint_tails().await?;
 
-    fn timer(&self) -> &SyncTimer {
-        &self.inner().sync_timers[self.number]
-    }
-
-    /// Makes a batch durable in the log.
-    async fn sync_log(&self, batch: &SyncBatch) -> io::Result<()> {
-        if batch.len() == 0 {
-            return Ok(());
+        for tail in &tails {
+            let _timer = self.inner.sync_timer.start();
+            simulated_fsync().await;
+            tail.zero()?;
         }
 
-        self.run_unless_failed(async {
-            if let Some(vote) = &batch.vote {
-                let bytes = codec::vote_to_proto(vote).encode_to_vec();
-                self.inner()
-                    .with_db(|db| db.put_opt(keys::VOTE, bytes, &rocks::log_write()))?;
-                fail::fail_point!("vote::before_sync");
-            }
-
-            if !batch.appends.is_empty() {
-                fail::fail_point!("append::before_sync");
-            }
-            self.timer().set(Some(Instant::now()));
-            self.flush_wal().await
-        })
-        .await
-    }
-
-    /// Records a batch in the marker if it is durable in the log, and then replies.
-    async fn finish(
-        &self,
-        mut batch: SyncBatch,
-        logged: io::Result<()>,
-        began: Instant,
-        marker: &mut Marker,
-    ) {
-        let mut result = logged;
-        if result.is_ok() && batch.len() > 0 {
-            result = self
-                .run_unless_failed(self.mark_batch(&batch, began, marker))
-                .await;
+        if self.marker.mark().has_tails {
+            self.tails = Tails::start(tails)?;
         }
-        self.timer().set(None);
-
-        batch.complete_appends(&result);
-        for done in batch.waiters {
-            reply(done, clone_result(&result));
-        }
-    }
-
-    async fn mark_batch(
-        &self,
-        batch: &SyncBatch,
-        began: Instant,
-        marker: &mut Marker,
-    ) -> io::Result<()> {
-        let mark = Mark {
-            last: batch.last.or(marker.mark().last),
-            vote: batch.vote.or(marker.mark().vote),
-        };
-        marker.set(mark).await?;
-        if !batch.appends.is_empty() {
-            fail::fail_point!("append::after_sync");
-        }
-
-        if let Some(vote) = batch.vote {
-            // A node's vote in a term must never change. Crash tests check this using this log
-            // line.
-            tracing::info!(
-                term = vote.leader_id.term,
-                node_id = vote.leader_id.voted_for,
-                committed = vote.committed,
-                "vote saved"
-            );
-            fail::fail_point!("vote::after_sync");
-
-            let mut memory = self.inner().memory();
-            memory.vote = Some(vote);
-            // Record when the vote became durable, and how long that took.
-            memory.vote_sync = Some((Instant::now(), began.elapsed()));
-        }
-
         Ok(())
     }
 
-    async fn flush_wal(&self) -> io::Result<()> {
-        simulated_fsync().await;
-        self.inner().with_db(|db| db.flush_wal(true))
+    async fn stop(&mut self) {
+        if self.failure.is_none() {
+            let result = self.checkpoint_tails().await;
+            self.record_failure(&result);
+        }
     }
 
-    /// Fsyncs the log before the marker, so that the marker is never ahead.
-    async fn sync(&self, mark: Mark, marker: &mut Marker) -> io::Result<()> {
-        self.timer().set(Some(Instant::now()));
-        let result = match self.flush_wal().await {
-            Ok(()) => marker.set(mark).await,
-            Err(error) => Err(error),
+    /// Creates the tails if the log has lost one, or if the cluster version allows them. An earlier
+    /// release would ignore them, and so lose acknowledged entries.
+    async fn create_tails_if_due(&mut self) {
+        if self.tails.is_some() || self.failure.is_some() {
+            return;
+        }
+
+        let is_allowed = self.marker.mark().has_tails
+            || self.inner.applied_cluster_version() >= Some(TAILS_CLUSTER_VERSION);
+        let must_wait = (self.creation_failed_at)
+            .is_some_and(|failed_at| failed_at.elapsed() < CREATION_RETRY_DELAY);
+        if !is_allowed || must_wait {
+            return;
+        }
+
+        match self.create_tail_files() {
+            Ok(tails) => {
+                self.tails = tails;
+                let recorded = self.record_tails().await;
+                self.record_failure(&recorded);
+                reached("tails created");
+            }
+            Err(error) => {
+                tracing::warn!(
+                    %error,
+                    "failed to create the Raft log's tail files, so commits are slower; retrying in \
+                     {CREATION_RETRY_DELAY:?}"
+                );
+                self.creation_failed_at = Some(Instant::now());
+            }
+        }
+    }
+
+    fn create_tail_files(&self) -> io::Result<Option<Tails>> {
+        let mut tails = NewTails::new()?;
+
+        for name in tail::FILES {
+            let _timer = self.inner.sync_timer.start();
+            tails.create(&self.inner.data_dir.join(name))?;
+        }
+        Tails::start(tails.files)
+    }
+
+    /// Records in both slots of the marker that the tails exist.
+    async fn record_tails(&mut self) -> io::Result<()> {
+        let _timer = self.inner.sync_timer.start();
+        let mark = Mark {
+            has_tails: true,
+            ..self.marker.mark()
         };
-        self.timer().set(None);
-        result
+
+        self.marker.set(mark).await?;
+        self.marker.duplicate().await
     }
 
-    async fn run_exclusive(&self, job: Job, marker: &mut Marker) {
+    async fn run_batch(&mut self, mut batch: SyncBatch) {
+        if !batch.has_appends() && !batch.has_other_jobs() {
+            return;
+        }
+
+        let result = self
+            .run_unless_failed(async |thread| thread.make_durable(&mut batch).await)
+            .await;
+        batch.complete(&result);
+    }
+
+    async fn make_durable(&mut self, batch: &mut SyncBatch) -> io::Result<()> {
+        let began = Instant::now();
+        if let Some(vote) = &batch.vote {
+            let bytes = codec::vote_to_proto(vote).encode_to_vec();
+            (self.inner).with_db(|db| db.put_opt(keys::VOTE, bytes, &rocks::log_write()))?;
+            fail::fail_point!("vote::before_sync");
+        }
+        if batch.has_appends() {
+            fail::fail_point!("append::before_sync");
+        }
+
+        let last = batch.last.or(self.durable);
+        let follows_append = last != self.durable && !batch.has_other_jobs();
+
+        if self.append_to_tails(batch.take_record()).await? {
+            self.durable = last;
+        } else {
+            let mark = self.marker.mark();
+            let vote = batch.vote.or(mark.vote);
+            self.checkpoint(Mark { last, vote, ..mark }).await?;
+        }
+        self.follows_append = follows_append;
+
+        if batch.has_appends() {
+            fail::fail_point!("append::after_sync");
+        }
+        if let Some(vote) = batch.vote {
+            self.publish_vote(vote, began);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the tails have made the record durable.
+    async fn append_to_tails(&mut self, record: Option<Record>) -> io::Result<bool> {
+        let (Some(tails), Some(record), true) = (&mut self.tails, record, self.follows_append)
+        else {
+            return Ok(false);
+        };
+
+        let _timer = self.inner.sync_timer.start();
+        let is_durable = tails.append(record).await?;
+        if is_durable {
+            reached("append made durable in the tails");
+        }
+        Ok(is_durable)
+    }
+
+    fn publish_vote(&self, vote: Vote, began: Instant) {
+        // A node's vote in a term must never change. Crash tests check this using this log line.
+        tracing::info!(
+            term = vote.leader_id.term,
+            node_id = vote.leader_id.voted_for,
+            committed = vote.committed,
+            "vote saved"
+        );
+        fail::fail_point!("vote::after_sync");
+
+        let mut memory = self.inner.memory();
+        memory.vote = Some(vote);
+        // Record when the vote became durable, and how long that took.
+        memory.vote_sync = Some((Instant::now(), began.elapsed()));
+    }
+
+    /// Fsyncs the log before the marker, so that the marker is never ahead. After that, nothing
+    /// depends on the tails' records.
+    async fn checkpoint(&mut self, mark: Mark) -> io::Result<()> {
+        let _timer = self.inner.sync_timer.start();
+        simulated_fsync().await;
+        self.inner.with_db(|db| db.flush_wal(true))?;
+        self.marker.set(mark).await?;
+
+        self.durable = mark.last;
+        if let Some(tails) = &mut self.tails {
+            tails.rewind();
+        }
+        Ok(())
+    }
+
+    /// Runs a checkpoint that sets the marker's last entry.
+    async fn checkpoint_at(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let mark = self.marker.mark();
+        self.checkpoint(Mark { last, ..mark }).await
+    }
+
+    /// Returns whether some entries are durable only in the tails.
+    fn depends_on_tails(&self) -> bool {
+        self.durable != self.marker.mark().last
+    }
+
+    /// Runs a checkpoint if some entries are durable only in the tails.
+    async fn checkpoint_tails(&mut self) -> io::Result<()> {
+        if self.depends_on_tails() {
+            self.checkpoint_at(self.durable).await?;
+        }
+        Ok(())
+    }
+
+    async fn zero_tails(&mut self) -> io::Result<()> {
+        let _timer = self.inner.sync_timer.start();
+        match &mut self.tails {
+            Some(tails) => tails.zero().await,
+            None => Ok(()),
+        }
+    }
+
+    async fn run_exclusive(&mut self, job: Job) {
+        self.follows_append = false;
+
         match job {
             Job::Truncate { keep, done } => {
-                let result = self.run_unless_failed(self.truncate(keep, marker)).await;
-                reply(done, result);
+                let truncate = async |thread: &mut Self| thread.truncate(keep).await;
+                reply(done, self.run_unless_failed(truncate).await);
             }
             Job::Purge {
                 upto,
                 beyond_end,
                 done,
             } => {
-                let purge = self.purge(upto, beyond_end, marker);
+                let purge = async |thread: &mut Self| thread.purge(upto, beyond_end).await;
                 reply(done, self.run_unless_failed(purge).await);
             }
-            Job::MarkAll { done } => {
-                reply(done, self.run_unless_failed(self.mark_all(marker)).await);
-            }
+            Job::MarkAll { done } => reply(done, self.run_unless_failed(Self::mark_all).await),
             Job::MarkReverted { acknowledged, done } => {
-                let mark = Mark {
-                    last: Some(acknowledged),
-                    ..marker.mark()
-                };
-                let result = self
-                    .run_unless_failed(async {
-                        self.sync(mark, marker).await?;
-                        marker.duplicate().await
-                    })
-                    .await;
+                let mark = async |thread: &mut Self| thread.mark_reverted(acknowledged).await;
+                let result = self.run_unless_failed(mark).await;
 
-                let failure = "the log has lost acknowledged entries".to_owned();
-                let _ = self.shared.failure.set(failure);
+                let failure = "the log has lost acknowledged entries";
+                self.failure.get_or_insert_with(|| failure.to_owned());
                 reply(done, result);
             }
             Job::Rewrite { gate, done } => {
-                let result = self.rewrite(marker).await;
+                let result = self.rewrite().await;
                 drop(gate);
+
+                self.create_tails_if_due().await;
                 reply(done, result);
             }
             other => other.reject(super::closed_error),
         }
     }
 
-    async fn mark_all(&self, marker: &mut Marker) -> io::Result<()> {
+    async fn mark_all(&mut self) -> io::Result<()> {
         let mark = {
-            let memory = self.inner().memory();
+            let memory = self.inner.memory();
             Mark {
                 last: memory.last,
                 vote: memory.vote,
+                ..self.marker.mark()
             }
         };
-        if mark == marker.mark() {
+        if mark == self.marker.mark() {
             return Ok(());
         }
 
         reached("marker raised at startup");
-        self.sync(mark, marker).await
+        self.checkpoint(mark).await
     }
 
-    /// Replaces the database and the marker. A failure to copy it, as on a full disk, leaves the log usable.
-    async fn rewrite(&self, marker: &mut Marker) -> io::Result<()> {
+    async fn mark_reverted(&mut self, acknowledged: LogId) -> io::Result<()> {
+        self.checkpoint_at(Some(acknowledged)).await?;
+        self.marker.duplicate().await
+    }
+
+    /// Replaces the database and the marker, and gives up the tails so that they are replaced too. A
+    /// failure to copy the database, as on a full disk, leaves the log usable.
+    async fn rewrite(&mut self) -> io::Result<()> {
         self.check_not_failed()?;
 
-        rewrite::copy_live_entries(self.inner())?;
-        self.run_unless_failed(async {
-            let marker_path = self.inner().data_dir.join(MARKER_FILE);
-            *marker = Marker::create_with(&marker_path, marker.mark())?;
+        rewrite::copy_live_entries(&self.inner)?;
+        self.run_unless_failed(async |thread| {
+            let marker_path = thread.inner.data_dir.join(MARKER_FILE);
+            thread.marker = Marker::create_with(&marker_path, thread.marker.mark())?;
+            rewrite::switch_to_copy(&thread.inner)?;
 
-            rewrite::switch_to_copy(self.inner())
+            thread.checkpoint_tails().await?;
+            thread.zero_tails().await?;
+            thread.tails = None;
+            thread.creation_failed_at = None;
+            Ok(())
         })
         .await
     }
 
     /// Truncates the log. The marker is lowered first, so a crash in between leaves a log that is
-    /// ahead of the marker, which is safe. The truncation needs no fsync, because the write-ahead
-    /// log orders it before later appends.
-    async fn truncate(&self, keep: Option<LogId>, marker: &mut Marker) -> io::Result<()> {
+    /// ahead of the marker, which is safe. The tails are zeroed next, so that no start replays a
+    /// removed entry. The truncation needs no fsync, because the next append is a checkpoint.
+    async fn truncate(&mut self, keep: Option<LogId>) -> io::Result<()> {
         let next = keep.next_index();
-        if self.inner().memory().last.next_index() <= next {
+        if self.inner.memory().last.next_index() <= next {
             return Ok(());
         }
 
         fail::fail_point!("truncate::before");
         reached("log truncated");
 
-        let mark = marker.mark();
-        if mark.last.next_index() > next {
+        self.checkpoint_tails().await?;
+        if self.durable.next_index() > next {
             report_durable_index(keep.index().unwrap_or(0));
-            marker.set(Mark { last: keep, ..mark }).await?;
+
+            let _timer = self.inner.sync_timer.start();
+            let mark = self.marker.mark();
+            self.marker.set(Mark { last: keep, ..mark }).await?;
+            self.durable = keep;
+        }
+
+        if self.tails.is_some() {
+            self.zero_tails().await?;
+            reached("tails zeroed by a truncation");
         }
 
         let mut batch = WriteBatch::default();
         batch.delete_range(keys::entry(next).as_slice(), keys::ENTRIES_END);
         // Hold the lock, so that readers see the database and the cache change together.
-        let mut memory = self.inner().memory();
-        self.inner().write(batch)?;
+        let mut memory = self.inner.memory();
+        self.inner.write(batch)?;
         memory.truncate(keep);
         Ok(())
     }
 
     /// Completes a purge. If the purge point is beyond the end of the log (after a snapshot
     /// install), the marker advances to it.
-    async fn purge(&self, upto: LogId, beyond_end: bool, marker: &mut Marker) -> io::Result<()> {
+    async fn purge(&mut self, upto: LogId, beyond_end: bool) -> io::Result<()> {
         // Deleting files is immediate and permanent, so the purge point must be durable first.
-        let mark = marker.mark();
-        let last = if beyond_end { Some(upto) } else { mark.last };
-        self.sync(Mark { last, ..mark }, marker).await?;
+        let last = if beyond_end { Some(upto) } else { self.durable };
+        self.checkpoint_at(last).await?;
         // Drop whole files without waiting for a compaction. Unlike `delete_range`, this call
         // includes its end key.
-        self.inner()
+        self.inner
             .with_db(|db| db.delete_file_in_range(keys::entry(0), keys::entry(upto.index())))?;
         // Release the write-ahead log as well, which RocksDB keeps until the memtable is flushed.
         // On a node with few writes that would take months.
-        self.inner().with_db(rocks::flush_log_unless_behind)?;
+        self.inner.with_db(rocks::flush_log_unless_behind)?;
         fail::fail_point!("purge::after");
         reached("log purged");
         Ok(())
     }
 
     fn check_not_failed(&self) -> io::Result<()> {
-        match self.shared.failure.get() {
+        match &self.failure {
             Some(failure) => Err(io::Error::other(failure.clone())),
             None => Ok(()),
         }
@@ -450,29 +445,20 @@ impl SyncThread {
 
     /// Runs `operation` unless an earlier job failed. Any failure is permanent.
     async fn run_unless_failed(
-        &self,
-        operation: impl Future<Output = io::Result<()>>,
+        &mut self,
+        operation: impl AsyncFnOnce(&mut Self) -> io::Result<()>,
     ) -> io::Result<()> {
         self.check_not_failed()?;
 
-        let result = operation.await;
-        if let Err(error) = &result {
-            tracing::error!(%error, "failed to write the Raft log; this node must be restarted");
-            let failure = format!("an earlier log write failed: {error}");
-            let _ = self.shared.failure.set(failure);
-        }
+        let result = operation(self).await;
+        self.record_failure(&result);
         result
     }
-}
 
-fn clone_result(result: &io::Result<()>) -> io::Result<()> {
-    match result {
-        Ok(()) => Ok(()),
-        Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
+    fn record_failure(&mut self, result: &io::Result<()>) {
+        if let Err(error) = result {
+            tracing::error!(%error, "failed to write the Raft log; this node must be restarted");
+            self.failure = Some(format!("an earlier log write failed: {error}"));
+        }
     }
-}
-
-fn reply(done: Done, result: io::Result<()>) {
-    // The waiter may have been dropped.
-    let _ = done.send(result);
 }

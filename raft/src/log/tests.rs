@@ -2,6 +2,7 @@
 //! marker (a separate file that records the last fsynced log ID and vote).
 
 mod slow_compaction;
+mod tails;
 
 use std::{
     collections::VecDeque,

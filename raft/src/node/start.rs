@@ -226,7 +226,7 @@ impl Node {
                 check_only_member(data_dir, identity.node_id, log.clone(), state.clone()).await?;
             }
 
-            log.tolerate_damage_up_to(state.watch_applied());
+            log.observe_state(state.watch_applied());
             state.set_cache_size(shared.config.cache_bytes);
             state.checks().skip_rounds_up_to(log.last_index());
             shared

@@ -167,6 +167,8 @@ pub struct AppliedInfo {
     pub time_ms: u64,
     /// Cluster time's offset from the voters' wall clocks, in milliseconds. Negative means behind.
     pub time_ahead_ms: i64,
+    /// The cluster version. The node's identity file has recorded it.
+    pub cluster_version: u32,
 }
 
 /// The stored applied position of a state.
@@ -204,6 +206,7 @@ impl AppliedRecord {
             revision: self.revision,
             time_ms: self.time_ms,
             time_ahead_ms: self.time_ahead_ms,
+            cluster_version: self.cluster_version,
         }
     }
 

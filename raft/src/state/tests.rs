@@ -257,6 +257,7 @@ async fn transactions_write_records_with_their_revisions() {
         revision: 3,
         time_ms: 500,
         time_ahead_ms: 0,
+        cluster_version: 1,
     };
     assert_eq!(state.applied(), info);
     assert_eq!(*published.borrow_and_update(), info);

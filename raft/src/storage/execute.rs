@@ -90,7 +90,7 @@ impl Accepted {
     pub fn highest_term(&self) -> u64 {
         let log = &self.found.survey.log;
         let marked = log.marker.and_then(|slots| slots.mark.last);
-        let last = self.plan.last.max(marked).max(log.last());
+        let last = self.plan.last.max(marked).max(log.tail_end).max(log.last());
 
         let voted_term = log.vote.map_or(0, |vote| vote.leader_id.term);
         voted_term.max(last.map_or(0, |id| id.committed_leader_id().term))

@@ -18,7 +18,7 @@ use super::{
     survey::{Health, Survey},
 };
 use crate::{
-    data_dir::fault::Fault,
+    data_dir::{fault::Fault, layout::TAIL_FILES},
     log::{Kept, Loss},
     types::{LogId, NodeId},
 };
@@ -64,7 +64,7 @@ pub enum LogFault {
     LostEntries(RangeInclusive<u64>),
     /// Every synced entry survives in the log or the state.
     NoEntryLost,
-    /// The marker is lost or damaged, so entries from this index on may be lost too.
+    /// The marker or both tails are lost or damaged, so entries from this index on may be lost too.
     UnknownLoss(u64),
 }
 
@@ -112,6 +112,10 @@ fn plan_repairs(survey: &Survey) -> Result<Plan, Refusal> {
         return Err(Refusal::StateBehindLog(purged));
     }
     plan.steps.extend(plan_marker(survey));
+    // No crash loses a tail. The log replaces it when it opens.
+    if log.lost_tails > 0 {
+        plan.steps.push(Step::Report("log tail"));
+    }
 
     let state = survey.state.filter(|_| !plan.sets_state_aside());
     if applied > state {
@@ -214,14 +218,14 @@ fn refuse_state(survey: &Survey, fault: &Fault, is_rebuildable: bool) -> Refusal
     }
 }
 
-/// An invalid slot was the newer one if the log is ahead of the other, as after a torn write. Otherwise
-/// it may have named an entry that the log has lost too.
+/// An invalid slot was the newer one if the log is ahead of the other and of the tails, as after a torn
+/// write. Otherwise it may have named an entry that the log has lost too.
 fn plan_marker(survey: &Survey) -> Vec<Step> {
     let log = &survey.log;
 
     match log.marker.filter(|slots| slots.has_invalid) {
         None => Vec::new(),
-        Some(slots) if log.last() > slots.mark.last || log.vote > slots.mark.vote => {
+        Some(slots) if log.last() > log.synced() || log.vote > slots.mark.vote => {
             vec![Step::RewriteMarker]
         }
         Some(_) => vec![Step::Report("log marker"), Step::RewriteMarker],
@@ -284,13 +288,14 @@ fn plan_restart(survey: &Survey, own_id: NodeId) -> Result<Plan, Refusal> {
 
     let first_lost = last.next_index();
     let is_marker_intact = log.marker.is_some_and(|slots| !slots.has_invalid);
+    let is_end_known = is_marker_intact && log.lost_tails < TAIL_FILES.len();
     let end = if log.is_forked() {
         log.last()
     } else {
         log.synced()
     };
     let fault = match end.index() {
-        _ if !is_marker_intact || (log.is_forked() && !log.is_sound()) => {
+        _ if !is_end_known || (log.is_forked() && !log.is_sound()) => {
             LogFault::UnknownLoss(first_lost)
         }
         Some(end) if end >= first_lost => LogFault::LostEntries(first_lost..=end),

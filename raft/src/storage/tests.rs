@@ -3,6 +3,7 @@
 
 mod damage;
 mod manifest;
+mod tails;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

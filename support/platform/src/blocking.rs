@@ -12,10 +12,7 @@ use std::{
 
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
-    sync::{
-        Mutex, MutexGuard,
-        mpsc::{self, error::TrySendError},
-    },
+    sync::mpsc::{self, error::TrySendError},
     task::JoinHandle,
     time::timeout,
 };
@@ -88,7 +85,7 @@ pub fn spawn_thread(name: &str, work: impl FnOnce() + Send + 'static) -> io::Res
 }
 
 /// Runs a worker loop on a new thread, or in a simulation, as a task. The loop may await only
-/// [`JobReceiver::recv`], [`worker_lock`] and [`simulated_fsync`], which never suspend it on a real thread.
+/// [`JobReceiver::recv`] and [`simulated_fsync`], which never suspend it on a real thread.
 ///
 /// # Errors
 /// The thread could not be created.
@@ -107,14 +104,6 @@ pub fn spawn_worker(
 pub(crate) fn run_to_completion(worker: impl Future<Output = ()>) {
     let polled = pin!(worker).poll(&mut Context::from_waker(Waker::noop()));
     assert!(polled.is_ready(), "a worker thread awaited a task");
-}
-
-/// Locks a mutex that [`spawn_worker`] loops share, blocking the worker's thread. Waiters get it in turn.
-pub async fn worker_lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    if crate::is_simulated() {
-        return mutex.lock().await;
-    }
-    mutex.blocking_lock()
 }
 
 /// Creates the unbounded queue of a [`spawn_worker`] loop.

@@ -43,6 +43,7 @@ prop_compose! {
         unreadable in proptest::collection::vec(0..=LAST, 0..3),
         health in health(),
         marker in 0..12u8,
+        is_in_tails in proptest::bool::weighted(0.3),
     ) -> LogSurvey {
         let indexes = purged.next_index()..end.min(LAST + 1);
         let last = indexes.clone().next_back().map(id).or(purged);
@@ -51,11 +52,14 @@ prop_compose! {
 
         let vote = Some(Vote::new_committed(9, OWN_ID));
         let forked = Some(LogId::new(1.into(), FORKED_INDEX));
-        let mark = Mark { last: if marker == 1 { forked } else { synced }, vote };
+        let (marked, tail_end) = if is_in_tails { (None, synced) } else { (synced, None) };
+        let mark = Mark { last: if marker == 1 { forked } else { marked }, vote, has_tails: true };
 
         LogSurvey {
             marker: (marker != 0).then_some(Slots { mark, has_invalid: marker == 2 }),
-            loss: (marker == 0 || mark.last.index() > last.index()).then_some(Loss::Vote),
+            tail_end,
+            lost_tails: 0,
+            loss: (marker == 0 || mark.last.max(tail_end).index() > last.index() || marker == 1).then_some(Loss::Vote),
             runs: runs.collect(),
             health,
             vote,

@@ -1,4 +1,4 @@
-//! Surveys the log and its marker.
+//! Surveys the log, its marker and its tails.
 
 use std::{collections::BTreeMap, io, ops::RangeInclusive, path::Path};
 
@@ -23,6 +23,10 @@ pub(crate) struct Run {
 pub(crate) struct LogSurvey {
     /// `None` if the marker is missing or corrupt.
     pub marker: Option<Slots>,
+    /// The last entry that the tails hold beyond the marker.
+    pub tail_end: Option<LogId>,
+    /// How many tails are missing or have a damaged header.
+    pub lost_tails: usize,
     pub loss: Option<Loss>,
     pub health: Health,
     pub vote: Option<Vote>,
@@ -111,6 +115,8 @@ impl LogSurvey {
 
         let mut survey = Self {
             marker: log.slots,
+            tail_end: log.tail_end,
+            lost_tails: log.lost_tails,
             loss: log.loss.clone(),
             health,
             vote: bounds.vote,
@@ -127,6 +133,7 @@ impl LogSurvey {
     fn read_entries(&mut self, log: &StoredLog, scan: Scan) -> io::Result<()> {
         let last = log.reader().bounds().last;
         let mut end = last.next_index().max(self.synced().next_index());
+        end = end.max(self.tail_end.next_index());
         if self.marker.is_none() || !self.is_sound() {
             end = end.max(scan.applied.next_index());
         }
@@ -190,7 +197,8 @@ impl LogSurvey {
 
     /// Returns the last entry that is known to have been synced.
     pub fn synced(&self) -> Option<LogId> {
-        self.marker.filter(|_| !self.is_forked())?.mark.last
+        let slots = self.marker.filter(|_| !self.is_forked())?;
+        self.tail_end.or(slots.mark.last)
     }
 
     /// Returns the last readable entry, or the purge point.

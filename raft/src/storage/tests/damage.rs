@@ -39,7 +39,7 @@ fn large_history(voters: &[NodeId]) -> Vec<Entry> {
     entries
 }
 
-fn membership(voters: &[NodeId]) -> Membership {
+pub(super) fn membership(voters: &[NodeId]) -> Membership {
     let nodes: BTreeMap<_, _> = voters.iter().map(|id| (*id, Member::default())).collect();
     let voters = nodes.keys().copied().collect();
 

@@ -1,0 +1,136 @@
+//! Reads the tails' records, and checks that they continue the log. Every reader of a log uses this,
+//! because the database alone can lack acknowledged entries after a crash.
+
+use std::{collections::BTreeMap, io, path::Path};
+
+use bytes::Bytes;
+use openraft::LogIdOptionExt;
+use rocksdb::DB;
+use tenure_platform::reached;
+
+use super::{
+    FILES,
+    format::{self, Salt},
+};
+use crate::{
+    codec,
+    log::{LogError, Loss, marker::Mark, memory::LogCache, open},
+    types::LogId,
+};
+
+/// What the tails hold beyond the marker.
+#[derive(Default)]
+pub(in crate::log) struct TailContents {
+    /// The encoded entries, by index.
+    pub entries: BTreeMap<u64, Bytes>,
+    pub committed: Option<LogId>,
+    /// How many of the tails that the marker promises are missing or have a damaged header.
+    pub lost_files: usize,
+    /// The IDs of those entries, and of the entry before each record, in order.
+    ids: Vec<LogId>,
+}
+
+impl TailContents {
+    /// Reads both tails. Blocks.
+    pub fn read(data_dir: &Path, mark: Mark) -> Result<Self, LogError> {
+        Self::read_files(data_dir, &FILES, mark)
+    }
+
+    pub(super) fn read_files(
+        data_dir: &Path,
+        names: &[&str],
+        mark: Mark,
+    ) -> Result<Self, LogError> {
+        let mut contents = Self::default();
+
+        for name in names {
+            match read_file(&data_dir.join(name))? {
+                Some((file, salt)) => contents.add_records(&file, salt, mark.last)?,
+                None => contents.lost_files += usize::from(mark.has_tails),
+            }
+        }
+
+        contents.ids.sort_by_key(|id| (id.index(), *id));
+        contents.ids.dedup();
+        Ok(contents)
+    }
+
+    fn add_records(
+        &mut self,
+        file: &Bytes,
+        salt: Salt,
+        marked: Option<LogId>,
+    ) -> Result<(), LogError> {
+        for record in format::read_records(file, salt)? {
+            let decode = |entry: &Bytes| Ok(codec::decode_entry(entry.clone())?.log_id);
+            let ids: Result<Vec<_>, LogError> = record.entries.iter().map(decode).collect();
+            let ids = ids?;
+
+            // A later index with an earlier term can only be in a file that has missed a truncation.
+            let last = ids.last().copied();
+            if last.index() <= marked.index() || last < marked {
+                continue;
+            }
+
+            let indexes = ids.iter().map(LogId::index);
+            self.entries.extend(indexes.zip(record.entries));
+            self.ids.extend(record.previous.into_iter().chain(ids));
+            self.committed = self.committed.max(record.committed);
+        }
+
+        Ok(())
+    }
+
+    /// Forgets the records, and keeps what is known about the files.
+    pub fn without_records(self) -> Self {
+        Self {
+            lost_files: self.lost_files,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the last entry.
+    pub fn last(&self) -> Option<LogId> {
+        self.ids.last().copied()
+    }
+
+    /// Adds the entries that `db` lacks, and the commit index, to the log's bounds in `memory`. Fails
+    /// if a record does not continue the log, or contradicts it.
+    pub fn extend_log(&self, db: Option<&DB>, memory: &mut LogCache) -> Result<(), LogError> {
+        if self.lost_files == FILES.len() {
+            return Err(Loss::Tails.into());
+        }
+
+        let stored_end = memory.last.next_index();
+        let live = memory.purged.next_index();
+
+        for &id in self.ids.iter().filter(|id| id.index() >= live) {
+            let index = id.index();
+            let follows = index == memory.last.next_index() && Some(id) > memory.last;
+
+            if let Some(db) = db.filter(|_| index < stored_end) {
+                open::check_stored_id(db, id)?;
+            } else if follows && self.entries.contains_key(&index) {
+                reached("entries replayed from the tails");
+                memory.last = Some(id);
+            } else {
+                let marker = self.last().index().unwrap_or(index);
+                let found = memory.last.index();
+                return Err(Loss::Shorter { marker, found }.into());
+            }
+        }
+
+        memory.committed = memory.committed.max(self.committed);
+        Ok(())
+    }
+}
+
+/// Returns a tail's bytes and salt, or `None` if it is missing or its header is damaged.
+pub(super) fn read_file(path: &Path) -> Result<Option<(Bytes, Salt)>, LogError> {
+    let file = match fs_err::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        read => Bytes::from(read?),
+    };
+
+    Ok(format::read_salt(&file)?.map(|salt| (file, salt)))
+}
