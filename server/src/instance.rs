@@ -9,7 +9,7 @@ use crate::{
     seal::{Attempts, Sealer, ShareRateLimiter},
     self_init::Founding,
     state::State,
-    telemetry::NodeMetrics,
+    telemetry::{NodeMetrics, Tracer},
 };
 
 /// A running node.
@@ -28,6 +28,8 @@ pub struct Instance {
     pub cluster_name: String,
     /// This node's metrics.
     pub metrics: NodeMetrics,
+    /// Reports the stages of requests.
+    pub tracer: Arc<Tracer>,
     /// The audit devices.
     pub audit: Arc<Audit>,
     /// This node's current health problems.

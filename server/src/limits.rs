@@ -14,6 +14,28 @@ pub const LEADERSHIP_TRANSFER_MS_MAX: u64 = 5_000;
 /// has no timeout.
 pub const RUNTIME_SHUTDOWN_MS_MAX: u64 = 1_000;
 
+/// Maximum number of slow requests that are logged in [`SLOW_REQUEST_WINDOW_MS`].
+pub const SLOW_REQUEST_LINES_MAX: u32 = 10;
+/// The window of that limit. It keeps the lines below the log's own limit for one call site.
+pub const SLOW_REQUEST_WINDOW_MS: u64 = 15_000;
+/// Maximum number of sampled requests that a node exports in a second. As many slow requests are
+/// exported in addition.
+pub const TRACES_PER_SECOND_MAX: u32 = 100;
+/// Maximum number of a request's stages that become spans. Later ones count only in the totals.
+pub const TRACE_STAGE_SPANS_MAX: usize = 32;
+/// Maximum number of requests that wait for the collector. Each takes at most 2 KiB.
+pub const TRACE_QUEUE_MAX: usize = 1_024;
+/// Maximum number of requests in one message to the collector, which keeps it below 1 MiB.
+pub const TRACE_BATCH_MAX: usize = 128;
+/// How long a trace waits for others to share its message.
+pub const TRACE_BATCH_DELAY_MS: u64 = 200;
+/// Timeout of a request to the collector.
+pub const TRACE_EXPORT_MS_MAX: u64 = 10_000;
+/// Maximum number of retries of such a request.
+pub const TRACE_EXPORT_RETRIES_MAX: u32 = 2;
+/// Timeout for exporting the queued traces on shutdown, while the store closes.
+pub const TRACE_FLUSH_MS_MAX: u64 = 1_000;
+
 /// Maximum size of an HTTP request's encoded path. It fits the longest lease ID with every byte
 /// percent-encoded.
 pub const HTTP_PATH_BYTES_MAX: usize = 8 << 10;

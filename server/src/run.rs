@@ -17,7 +17,7 @@ mod twins;
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, join};
 use tenure_edge::{
     process,
     telemetry::{Metrics, install_logs},
@@ -228,7 +228,13 @@ async fn shut_down(server: &Components, listeners: Vec<RunningListener>, mut tas
     while tasks.running.join_next().await.is_some() {}
 
     keys.close();
-    node.check_for_removal().await;
-    node.shutdown().await;
+    let close_store = async {
+        node.check_for_removal().await;
+        node.shutdown().await;
+    };
+    let flush_timeout = Duration::from_millis(limits::TRACE_FLUSH_MS_MAX);
+    let flush_traces = timeout(flush_timeout, server.instance.tracer.flush());
+    let _ = join(close_store, flush_traces).await;
+
     server.instance.audit.flush().await;
 }

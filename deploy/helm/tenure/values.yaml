@@ -379,7 +379,7 @@ server:
     # Rules that replace the default for clients, which allows port 8200 from any address.
     ingress: []
     # If set, pods can reach only each other and these destinations. Include DNS, the
-    # Kubernetes API and the collectors of audit.devices.
+    # Kubernetes API and the collectors of audit.devices and of traces.
     egress: []
     # The namespace that may scrape metrics.
     monitoringNamespace: monitoring

@@ -16,7 +16,7 @@ use tonic::Code;
 
 /// The upper bounds of the latency buckets. They range from a cached read (0.1 ms), through a call
 /// that waits for an election (1 s), to the default deadline.
-const LATENCY_SECONDS: [f64; 15] = [
+pub const LATENCY_SECONDS: [f64; 15] = [
     0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0,
     10.0, 90.0,
 ];
@@ -364,7 +364,8 @@ impl Drop for ConnectionGuard {
     }
 }
 
-fn code_name(code: Code) -> &'static str {
+/// Returns the name of a status code in the gRPC specification, such as `NOT_FOUND`.
+pub fn code_name(code: Code) -> &'static str {
     match code {
         Code::Ok => "OK",
         Code::Cancelled => "CANCELLED",

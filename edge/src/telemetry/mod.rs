@@ -10,7 +10,8 @@ mod summary;
 
 pub use logs::{LogHandle, LogTarget, install_logs, start_logs};
 pub use metrics::{
-    ConnectionGuard, InflightGuard, ListenerMetrics, MethodName, Metrics, ShedReason,
+    ConnectionGuard, InflightGuard, LATENCY_SECONDS, ListenerMetrics, MethodName, Metrics,
+    ShedReason, code_name,
 };
 pub use scrape::{MetricsListener, OPEN_METRICS, serve_metrics};
 pub use summary::summary;

@@ -40,6 +40,7 @@ use crate::{
         forward::{message_format, serve_batches},
         older_leader::UNKNOWN_FORWARDED_METHOD,
     },
+    telemetry::TraceContext,
 };
 
 /// Executes forwarded calls. They arrive on Raft's runtime, and must not run there.
@@ -172,7 +173,7 @@ async fn execute(
     pipeline: Arc<OnceLock<Arc<Pipeline>>>,
     mut request: ForwardRequest,
 ) -> Result<ForwardResponse, Status> {
-    let context = forwarded_context(&mut request)?;
+    let mut context = forwarded_context(&mut request)?;
     let pipeline = pipeline.get().ok_or_else(Error::no_active_node)?;
     let span = tracing::info_span!(
         "forwarded",
@@ -191,6 +192,9 @@ async fn execute(
     if call.kind().access == Access::Local {
         return Err(unknown().into());
     }
+
+    let parent = TraceContext::parse(&request.traceparent);
+    pipeline.start_timeline(&*call, &mut context, parent);
 
     let response = pipeline.serve(&*call, &context).instrument(span).await?;
     let is_wrapped = response.wrap_info().is_some();

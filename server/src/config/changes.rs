@@ -20,7 +20,12 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
         max_lease_ttl: _,
         seal,
         log: LogConfig { level: _, format },
-        telemetry: TelemetryConfig { prometheus_address },
+        telemetry:
+            TelemetryConfig {
+                prometheus_address,
+                slow_request_threshold: _,
+                otlp: _,
+            },
         audit: _,
         service_registration,
         self_init,

@@ -11,6 +11,8 @@ pub const CLUSTER_PORT: u16 = 8201;
 pub const DEFAULT_LEASE_TTL: Duration = Duration::from_secs(768 * 3600);
 /// The default maximum TTL of tokens and leases. Matches Vault.
 pub const MAX_LEASE_TTL: Duration = Duration::from_secs(768 * 3600);
+/// The duration from which a request is logged as slow.
+pub const SLOW_REQUEST_THRESHOLD: Duration = Duration::from_secs(1);
 /// Interval between heartbeats.
 pub const HEARTBEAT_MS: u64 = 50;
 /// Shortest election timeout, if neither timeout is configured.

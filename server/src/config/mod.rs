@@ -25,6 +25,7 @@ mod settings;
 mod snapshots;
 mod sources;
 mod storage;
+mod telemetry;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -55,10 +56,11 @@ pub use registration::PodRegistration;
 pub use seal::{KeySource, SealStanza, SealStanzas, StaticSeal, TransitSeal};
 pub(crate) use secret_file::stop_waiting_for_pipes;
 pub use self_init::{ClaimLocation, ConfigurationFiles, RecoveryRecipients, SelfInitConfig};
-pub use settings::{Config, TelemetryConfig};
+pub use settings::Config;
 pub use snapshots::{S3Storage, SnapshotSchedule, SnapshotStorage};
 pub use sources::ConfigSources;
 pub use storage::{RaftTiming, ReadConfirmation, RetryJoin, StorageConfig, TemporaryData};
+pub use telemetry::{OtlpConfig, TelemetryConfig};
 
 impl Config {
     /// Loads files and directories in order, applies environment variables, and validates the

@@ -1,6 +1,5 @@
 //! Parses each file into a draft, merges the drafts, and validates the result.
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,13 +7,13 @@ use std::time::Duration;
 use tenure_core::hcl::Document;
 use tenure_edge::config::{
     ConfigError, Configured, Environment, ListenerTls, LogConfig, LogFormat, LogLevel, Section,
-    Value, as_address, as_bool, as_string, listen_address, source,
+    Value, as_address, as_bool, as_string, source,
 };
 
 use super::storage::{self, StorageDraft, StorageKind};
 use super::{
-    AuditConfig, AuditDevice, Config, Listener, SealStanzas, SnapshotSchedule, TelemetryConfig,
-    addresses, audit, defaults, keys, listener, registration, seal, self_init, snapshots,
+    AuditConfig, AuditDevice, Config, Listener, SealStanzas, SnapshotSchedule, addresses, audit,
+    defaults, keys, listener, registration, seal, self_init, snapshots, telemetry,
 };
 
 /// The settings read so far from files and the environment.
@@ -30,7 +29,7 @@ pub(super) struct Draft {
     pub default_max_request_duration: Option<Configured<Duration>>,
     pub log_level: Option<Configured<LogLevel>>,
     pub log_format: Option<Configured<LogFormat>>,
-    pub prometheus_address: Option<Configured<SocketAddr>>,
+    pub telemetry: telemetry::Draft,
     pub seal: SealStanzas,
     pub audits: Vec<AuditDevice>,
     pub api_audit_creation: Option<Configured<bool>>,
@@ -77,12 +76,6 @@ impl Draft {
     /// Merges a later file. Its values override earlier ones, and its listeners, audit devices
     /// and snapshot schedules are appended.
     pub fn merge(&mut self, later: Draft) {
-        fn overwrite<T>(slot: &mut Option<T>, later: Option<T>) {
-            if later.is_some() {
-                *slot = later;
-            }
-        }
-
         self.listeners.extend(later.listeners);
         self.warnings.extend(later.warnings);
         overwrite(&mut self.storage, later.storage);
@@ -105,7 +98,7 @@ impl Draft {
         );
         overwrite(&mut self.log_level, later.log_level);
         overwrite(&mut self.log_format, later.log_format);
-        overwrite(&mut self.prometheus_address, later.prometheus_address);
+        self.telemetry.merge(later.telemetry);
         overwrite(&mut self.seal.enabled, later.seal.enabled);
         overwrite(&mut self.seal.disabled, later.seal.disabled);
         self.audits.extend(later.audits);
@@ -192,9 +185,7 @@ impl Draft {
                     .map_or(LogLevel::Info, |setting| setting.value),
                 format: self.log_format.map_or(standard, |setting| setting.value),
             },
-            telemetry: TelemetryConfig {
-                prometheus_address: self.prometheus_address.map(|setting| setting.value),
-            },
+            telemetry: self.telemetry.build(&mut self.warnings)?,
             audit,
             service_registration,
             self_init,
@@ -292,9 +283,7 @@ impl Draft {
                     .log_format
                     .map_or(dev.log.format, |setting| setting.value),
             },
-            telemetry: TelemetryConfig {
-                prometheus_address: self.prometheus_address.map(|setting| setting.value),
-            },
+            telemetry: self.telemetry.build(&mut self.warnings)?,
             snapshot_schedules: snapshots::check(self.snapshot_schedules)?,
             warnings: [dev.warnings, self.warnings].concat(),
             ..dev
@@ -410,8 +399,10 @@ pub(super) fn read(
     draft.self_init = self_init::Draft::read(&mut top, &mut draft.warnings)?;
     draft.api_audit_creation = top.parse("unsafe_allow_api_audit_creation", as_bool)?;
     draft.audit_prefixing = top.parse("allow_audit_log_prefixing", as_bool)?;
-    if let Some(section) = top.stanza("telemetry")? {
-        draft.prometheus_address = read_telemetry(section, &mut draft.warnings)?;
+    // The Helm chart generates one stanza, and its users append their own.
+    for (_, section) in top.stanzas("telemetry", false)? {
+        let stanza = telemetry::Draft::read(section, &mut draft.warnings)?;
+        draft.telemetry.merge(stanza);
     }
 
     draft.addresses = addresses::Draft {
@@ -448,6 +439,13 @@ pub(super) fn read_seal(
     })
 }
 
+/// Replaces a setting with that of a later file, if the file has it.
+pub(super) fn overwrite<T>(slot: &mut Option<T>, later: Option<T>) {
+    if later.is_some() {
+        *slot = later;
+    }
+}
+
 fn cluster_name(value: &Value) -> Result<String, String> {
     let name = as_string(value)?;
     if name.chars().count() > defaults::CLUSTER_NAME_CHARS_MAX || name.chars().any(char::is_control)
@@ -455,34 +453,4 @@ fn cluster_name(value: &Value) -> Result<String, String> {
         return Err("must be at most 128 characters, none of them a control character".into());
     }
     Ok(name)
-}
-
-fn read_telemetry(
-    section: Section,
-    warnings: &mut Vec<String>,
-) -> Result<Option<Configured<SocketAddr>>, ConfigError> {
-    let mut section = section.with_table(&keys::TELEMETRY);
-    let address = section.parse("prometheus_address", |v| {
-        let text = as_address(v)?;
-        // Metrics are served without TLS, so a bare port binds to loopback.
-        let text = if text.starts_with(':') {
-            format!("127.0.0.1{text}")
-        } else {
-            text
-        };
-        listen_address(&text)
-    })?;
-
-    if let Some(setting) = &address
-        && !setting.value.ip().is_loopback()
-    {
-        warnings.push(format!(
-            "{}: telemetry: prometheus_address: {} is reachable from other machines, and \
-             serves metrics in plain text",
-            setting.origin, setting.value
-        ));
-    }
-
-    section.finish(warnings)?;
-    Ok(address)
 }

@@ -1,6 +1,5 @@
 //! The validated configuration.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use tenure_edge::config::LogConfig;
 
 use super::{
     AuditConfig, ClaimLocation, Listener, PeerPort, PodRegistration, SealStanzas, SelfInitConfig,
-    SnapshotSchedule, StorageConfig,
+    SnapshotSchedule, StorageConfig, TelemetryConfig,
 };
 
 /// A node's validated configuration.
@@ -52,12 +51,4 @@ pub struct Config {
     pub empty_directories: Vec<PathBuf>,
     /// Warnings about ignored or unsafe settings, to log once telemetry is initialized.
     pub warnings: Vec<String>,
-}
-
-/// The `telemetry` stanza.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TelemetryConfig {
-    /// `prometheus_address`: the address that serves `/metrics`, without TLS. Disabled unless set.
-    /// A bare port, such as ":9102", binds to loopback.
-    pub prometheus_address: Option<SocketAddr>,
 }

@@ -6,6 +6,7 @@ mod seal_variables;
 mod self_init;
 mod single_node;
 mod snapshots;
+mod telemetry;
 
 use super::*;
 use std::fs;
@@ -310,8 +311,8 @@ fn invalid_input_is_rejected_with_key_and_line() {
             "max_lease_ttl: must be at least 1s",
         ),
         (
-            top("telemetry {}\ntelemetry {}"),
-            "tenure.hcl:8:11: telemetry: only one telemetry stanza is allowed",
+            top("self_init {}\nself_init {}"),
+            "tenure.hcl:8:11: self_init: only one self_init stanza is allowed",
         ),
         (
             top("storage \"raft\" { path = \"/e\" }"),

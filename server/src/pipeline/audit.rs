@@ -28,6 +28,7 @@ use crate::{
     random::SystemRandom,
     reason,
     state::State,
+    telemetry::Stage,
 };
 
 impl Pipeline {
@@ -46,6 +47,7 @@ impl Pipeline {
             return Ok(());
         }
         if !context.audit.is_request_recorded() {
+            context.timeline.enter(Stage::Audit);
             let write = || {
                 let request = (call, context, context.audit.details());
                 self.record(RecordKind::Request, request, &AuditedOutcome::default())
@@ -158,6 +160,7 @@ impl Pipeline {
             return response;
         }
 
+        context.timeline.enter(Stage::Audit);
         context.audit.mark_recorded();
         let record = if details.is_request_recorded {
             RecordKind::Response

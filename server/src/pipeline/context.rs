@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     audit::AuditCollector, config::UnauthenticatedAccess, error::Error, seal::parse_client_ip,
+    telemetry::Timeline,
 };
 
 /// A client sets this header to "false" to fail immediately when there is no active node, or to
@@ -73,6 +74,9 @@ pub struct Context {
     pub write_ticket: WriteTicket,
     /// Collects the details for the request's audit records.
     pub audit: AuditCollector,
+    /// Records the request's stages, once [`Pipeline::start_timeline`](super::Pipeline::start_timeline)
+    /// has set it. Streams and snapshots have none.
+    pub timeline: Timeline,
 }
 
 /// Options for serving a call that are not part of its message.
@@ -135,6 +139,7 @@ impl Context {
             expected_mount: extensions.get().cloned(),
             write_ticket: extensions.get().cloned().unwrap_or_default(),
             audit: AuditCollector::new(extensions.get().cloned()),
+            timeline: Timeline::default(),
         })
     }
 
@@ -182,6 +187,7 @@ impl Context {
             // The forwarding node has counted the request.
             write_ticket: WriteTicket::default(),
             audit: AuditCollector::default(),
+            timeline: Timeline::default(),
         })
     }
 
@@ -208,6 +214,7 @@ impl Context {
             expected_mount: None,
             write_ticket: WriteTicket::default(),
             audit: self.audit.for_delivery(),
+            timeline: Timeline::default(),
         }
     }
 

@@ -201,6 +201,7 @@ impl Pipeline {
             Ok(caller) => caller,
             Err(error) => return Ok(Decision::Respond(Err(error))),
         };
+        context.timeline.set_authenticated();
         if self.audit.is_enabled() {
             context.audit.set_caller(&caller);
         }

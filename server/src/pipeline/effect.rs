@@ -2,7 +2,7 @@
 //! call's writes, if any, have committed.
 
 use super::{AnyCall, CallResponse, Context, EffectContext, Pipeline, ShareCharge};
-use crate::{error::Error, requester::Requester};
+use crate::{error::Error, requester::Requester, telemetry::Stage};
 
 /// What allowed a call.
 #[derive(Clone, Copy)]
@@ -38,6 +38,7 @@ impl Pipeline {
         }
         match call.effect(&effect_context) {
             Some(effect) => {
+                context.timeline.enter(Stage::Node);
                 let result = effect.await?.unwrap_or(response);
                 Box::pin(self.wrap_effect(call, context, result)).await
             }

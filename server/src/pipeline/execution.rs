@@ -22,6 +22,7 @@ use super::{
 use crate::{
     error::Error,
     state::{ExpiryWait, PendingExpiry, Pinned, Prepared, Submitter, Unsealed},
+    telemetry::Stage,
 };
 
 /// The interval at which a repeated request checks whether the original has completed.
@@ -61,7 +62,7 @@ impl Pipeline {
                 Decision::Respond(response) => attempt.respond(response),
                 Decision::CallExternal(pending) => Box::pin(running.call_external(pending)).await?,
                 Decision::AwaitExpiry(pending) => Box::pin(running.await_expiry(pending)).await?,
-                Decision::AwaitOriginal => await_original().await,
+                Decision::AwaitOriginal => await_original(context).await,
                 Decision::Discarded => Step::Replan(Replan::Unconfirmed),
                 Decision::Forward => Step::Forward,
             };
@@ -183,6 +184,7 @@ impl<'a> RunningCall<'a> {
         let call = self.call;
         let context = self.context;
         let worker = if self.external_results.has_slow_plan() {
+            context.timeline.enter(Stage::Compute);
             let job = cpu_queues::job(
                 call.kind().method,
                 call.encoded_len(),
@@ -197,8 +199,11 @@ impl<'a> RunningCall<'a> {
         let needs_request_record =
             || pipeline.audit.is_enabled() && !context.audit.is_request_recorded();
         let source = self.expectation.state_source(needs_request_record);
+        context.timeline.enter(Stage::Read);
         let mut pinned = self.pin(source).await?;
         fail::fail_point!("execution::pinned");
+
+        context.timeline.enter(Stage::Plan);
         // The node may have applied a verdict against itself while it caught up.
         let is_forwarded = pipeline.forwards_while_withdrawn(call.kind())?;
         self.expiry_wait.adjust_time(&mut pinned);
@@ -234,6 +239,13 @@ impl<'a> RunningCall<'a> {
         drop(pinned);
 
         let commits = matches!(decision, Ok(Decision::Commit(_)));
+        if !commits
+            && attempt
+                .basis
+                .is_some_and(|basis| basis.depends_on.is_some())
+        {
+            context.timeline.enter(Stage::Wait);
+        }
         if !commits && self.submitter.discard(attempt.basis).await {
             return Ok((attempt, Decision::Discarded));
         }
@@ -259,6 +271,8 @@ impl<'a> RunningCall<'a> {
 
     /// Commits the planned transaction. Success proves that the plan's reads were current.
     async fn commit(&mut self, attempt: &Attempt, commit: Commit) -> Result<Step, Error> {
+        self.context.timeline.enter(Stage::Commit);
+
         let basis = attempt.basis;
         if let Some(key) = self.submitter.contended_key()
             && basis.is_some_and(|basis| basis.depends_on.is_some())
@@ -284,6 +298,14 @@ impl<'a> RunningCall<'a> {
 
     /// Executes the external call at which the plan stopped.
     async fn call_external(&mut self, pending: ExternalCall) -> Result<Step, Error> {
+        self.context.timeline.enter(match pending {
+            ExternalCall::Compute { .. }
+            | ExternalCall::ComputeParts { .. }
+            | ExternalCall::SlowPlan => Stage::Compute,
+            ExternalCall::WriteIntent(_) => Stage::Commit,
+            _ => Stage::External,
+        });
+
         let work = &self.pipeline.external_work;
         let state = &self.pipeline.state;
         work.execute(state, pending, &mut self.external_results, self.context)
@@ -295,6 +317,7 @@ impl<'a> RunningCall<'a> {
     async fn await_expiry(&mut self, pending: PendingExpiry) -> Result<Step, Error> {
         let state = &self.pipeline.state;
         let deadline = self.context.deadline;
+        self.context.timeline.enter(Stage::Wait);
         self.expiry_wait.wait(state, pending, deadline).await?;
         Ok(Step::Replan(Replan::Waited))
     }
@@ -331,7 +354,8 @@ impl<'a> RunningCall<'a> {
 }
 
 /// Gives an earlier request with the same request ID time to complete.
-async fn await_original() -> Step {
+async fn await_original(context: &Context) -> Step {
+    context.timeline.enter(Stage::Wait);
     sleep(PENDING_POLL_INTERVAL).await;
     Step::Replan(Replan::Waited)
 }

@@ -43,6 +43,7 @@ use crate::{
     },
     periodic, reason,
     state::State,
+    telemetry::{Stage, Timeline},
 };
 
 /// The polling interval while waiting for revocations. Polling is needed because leases under a
@@ -62,6 +63,7 @@ impl Pipeline {
         let state = &self.state;
         let credentials = &self.external_work.credentials;
 
+        context.timeline.enter(Stage::External);
         match follow_up {
             FollowUp::Issue(issue) => {
                 let (caller, result_receiver) = oneshot::channel();
@@ -78,7 +80,7 @@ impl Pipeline {
                     issue: *issue,
                     deferred_response,
                 };
-                tokio::spawn(task.run(caller));
+                tokio::spawn(task.run(caller, context.timeline.clone()));
 
                 let completed = match timeout_at(context.deadline, result_receiver).await {
                     Ok(Ok(outcome)) => outcome?,
@@ -95,7 +97,9 @@ impl Pipeline {
                 let status = rotation.status_if_interrupted;
                 let state = state.clone();
                 let credentials = Arc::clone(credentials);
+                let timeline = context.timeline.clone();
                 let rotation_task = tokio::spawn(async move {
+                    let _ends_with_the_task = timeline;
                     passwords::rotate(&state, &credentials, &rotation).await
                 });
 
@@ -181,7 +185,7 @@ struct IssueTask {
 type IssueOutcome = Result<Option<SavedResponse>, Error>;
 
 impl IssueTask {
-    async fn run(self, caller: oneshot::Sender<IssueOutcome>) {
+    async fn run(self, caller: oneshot::Sender<IssueOutcome>, timeline: Timeline) {
         let begin_ms_max = Drivers::create_begin_ms_max(&self.issue.create);
         let begin_deadline_ms = self.issue.started_at.get() + begin_ms_max;
         let node = &self.state.node;
@@ -205,6 +209,7 @@ impl IssueTask {
             change,
             details,
         } = creation.await;
+        timeline.enter(Stage::Commit);
 
         // With a request ID, a caller that has disconnected can still fetch the response.
         let can_be_delivered = !caller.is_closed() || self.issue.request.is_some();
@@ -232,6 +237,9 @@ impl IssueTask {
                 ))
             }
         };
+
+        // A caller that still waits must hold the last clone, so that the timeline ends with it.
+        drop(timeline);
 
         let is_issued = outcome.is_ok();
         if caller.send(outcome).is_err() && is_issued && self.issue.request.is_none() {

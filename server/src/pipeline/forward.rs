@@ -230,6 +230,7 @@ pub fn prepare_forward(
 
     let namespace = context.requested_namespace.to_forwarded();
     let window = &context.options.list.window;
+    let parent = context.timeline.forwarded_context();
     let call = ForwardRequest {
         format: message_format(context.wrap.is_some(), namespace.is_some()),
         namespace,
@@ -242,7 +243,7 @@ pub fn prepare_forward(
         is_retry: context.is_retry,
         timeout_ms: timeout_ms(context.deadline, Instant::now()),
         trace_id: context.trace_id.clone(),
-        traceparent: String::new(),
+        traceparent: parent.as_ref().map(ToString::to_string).unwrap_or_default(),
         all_pages: context.options.list.all_pages,
         open_rekey: context.unauthenticated_access.rekey,
         open_generate_root: context.unauthenticated_access.generate_root,

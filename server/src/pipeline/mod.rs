@@ -25,6 +25,8 @@
 //! After the commit, a call may have a follow-up (work in an external system, such as creating a
 //! credential) and a node-local effect (work on this node, such as sealing it).
 //!
+//! Each stage that can take time enters itself in the call's timeline (`timing.rs`).
+//!
 //! The futures of stages that most calls skip are boxed. Every call would otherwise allocate and
 //! copy their state.
 
@@ -60,6 +62,7 @@ mod recheck;
 mod response;
 mod self_removal;
 mod standby;
+mod timing;
 mod unauthenticated_access;
 pub mod wrap;
 mod write_admission;
@@ -69,6 +72,7 @@ use std::sync::Arc;
 use tenure_proto::{Rpc, v1};
 use tonic::{Request, Response, Status};
 
+use self::timing::TimedCall;
 pub use self::{
     any_call::{AnyCall, AuthorizedCall, CallKind},
     call::{
@@ -93,6 +97,7 @@ use crate::{
     error::Error,
     instance::Instance,
     state::{RateLimiter, State},
+    telemetry::TraceContext,
 };
 
 /// The result of executing a call on this node.
@@ -138,7 +143,11 @@ impl Pipeline {
         self.check_serves(request.get_ref().kind())?;
         let rate_limits = self.check_rate_limit(&request, &**request.get_ref())?;
         self.mark_authenticated(&request);
-        let context = Context::from_request(&request, options)?;
+
+        let mut context = Context::from_request(&request, options)?;
+        let parent = TraceContext::from_headers(request.metadata().as_ref());
+        self.start_timeline(&**request.get_ref(), &mut context, parent);
+
         match self.serve(&**request.get_ref(), &context).await {
             Ok(response) => {
                 let mut response = Response::new(response);
@@ -162,8 +171,12 @@ impl Pipeline {
         call: &dyn AnyCall,
         context: &Context,
     ) -> Result<CallResponse, Status> {
+        let timed = TimedCall::new(self, call, context);
         let response = self.execute_or_forward(call, context).await;
-        self.audit_response(call, context, response).await
+        let response = self.audit_response(call, context, response).await;
+
+        timed.finish(&response);
+        response
     }
 
     /// Executes the call locally or forwards it, without auditing the response.

@@ -9,7 +9,7 @@ use super::{
     Access, AnyCall, CallKind, CallResponse, Context, Pipeline, decide::Decision, forward,
     older_leader, self_removal,
 };
-use crate::{error::Error, state::ActiveNodeWait};
+use crate::{error::Error, state::ActiveNodeWait, telemetry::Stage};
 
 /// Returns whether a withdrawn node accepts a call, because its repair may need it. It must also
 /// be sealable, or it would serve again once the other nodes are sealed.
@@ -40,6 +40,7 @@ impl Pipeline {
         call: &dyn AnyCall,
         context: &Context,
     ) -> Result<bool, Error> {
+        context.timeline.enter(Stage::Read);
         let pinned = self.state.pin_local(context.deadline).await?;
 
         self.state.read(&pinned, |root| {
@@ -87,6 +88,8 @@ impl Pipeline {
             return Ok(None);
         }
 
+        context.timeline.enter(Stage::Forward);
+        self.authenticate_for_trace(context);
         self.check_for_older_leader(call, context).await?;
         self.capture_audit_headers(context);
 
@@ -99,10 +102,7 @@ impl Pipeline {
         older_leader::check_result(kind, &sent)?;
 
         let was_not_delivered = sent.as_ref().is_err_and(forward::is_no_active_node);
-        if was_not_delivered
-            && context.waits_for_active.applies(&self.state.node)
-            && active_node.wait().await
-        {
+        if was_not_delivered && self.wait_for_active(context, active_node).await {
             return Ok(None);
         }
 
@@ -123,11 +123,25 @@ impl Pipeline {
             return Err(Error::forwarding_disabled());
         }
 
-        if context.waits_for_active.applies(node) && active_node.wait().await {
+        if self.wait_for_active(context, active_node).await {
             Ok(())
         } else {
             Err(Error::no_active_node())
         }
+    }
+
+    /// Waits for an active node, if the call may. Returns whether to repeat the call.
+    async fn wait_for_active(
+        &self,
+        context: &Context,
+        active_node: &mut ActiveNodeWait<'_>,
+    ) -> bool {
+        if !context.waits_for_active.applies(&self.state.node) {
+            return false;
+        }
+
+        context.timeline.enter(Stage::Wait);
+        active_node.wait().await
     }
 }
 

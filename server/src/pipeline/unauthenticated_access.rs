@@ -7,7 +7,7 @@ use tonic::Code;
 use super::{
     AnyCall, Context, Execution, Pipeline, effect::AuthorizedBy, wrap::wrapping_unsupported,
 };
-use crate::error::Error;
+use crate::{error::Error, telemetry::Stage};
 
 impl Pipeline {
     /// Executes a call that the listener allows without a token.
@@ -33,6 +33,7 @@ impl Pipeline {
             return Err(wrapping_unsupported());
         }
 
+        context.timeline.enter(Stage::Read);
         drop(self.state.pin_confirmed(context.deadline).await?);
         context.audit.set_unauthenticated(Operation::Update);
         self.audit_request(call, context, None).await?;

@@ -11,7 +11,7 @@ use tonic::service::Routes;
 
 use super::{
     RunError,
-    settings::{node_config, ttl_config},
+    settings::{node_config, trace_collector, ttl_config},
 };
 use crate::{
     api::{ForwardReceiver, Services, SnapshotGate, http},
@@ -29,7 +29,7 @@ use crate::{
         WatchIndex,
     },
     streams::Streams,
-    telemetry::NodeMetrics,
+    telemetry::{NodeMetrics, Tracer},
 };
 
 /// A server that replicates, but has no client listeners or background tasks.
@@ -84,6 +84,7 @@ impl Components {
         metrics: Arc<Metrics>,
         raft_runtime: Handle,
     ) -> Result<Self, RunError> {
+        let tracer = build_tracer(config, &metrics)?;
         let observers = Observers::default();
         observers.credentials.rotations.register(&metrics);
         let seals = Arc::new(ConfiguredSeals::from_config(&config.seal));
@@ -94,7 +95,7 @@ impl Components {
         let receiver = ForwardReceiver::new(Arc::clone(&pipeline_slot));
 
         let state = start_store(config, &observers, &seals, receiver, raft_runtime).await?;
-        let instance = build_instance(config, state, seals, applier, &metrics).await?;
+        let instance = build_instance(config, state, seals, applier, tracer, &metrics).await?;
         let services = build_services(config, &instance, &observers, None);
         let _ = pipeline_slot.set(Arc::clone(&services.pipeline));
 
@@ -121,7 +122,8 @@ impl Components {
         state.keys.open(keys, u64::MAX);
 
         let seals = Arc::new(ConfiguredSeals::from_config(&config.seal));
-        let instance = build_instance(config, state, seals, None, &metrics).await?;
+        let tracer = build_tracer(config, &metrics)?;
+        let instance = build_instance(config, state, seals, None, tracer, &metrics).await?;
         let services = build_services(config, &instance, &observers, Some(gate));
 
         Ok(Self {
@@ -131,6 +133,15 @@ impl Components {
             metrics,
         })
     }
+}
+
+fn build_tracer(config: &Config, metrics: &Metrics) -> Result<Tracer, RunError> {
+    Ok(Tracer::new(
+        metrics,
+        config.storage.node_id.as_str(),
+        config.telemetry.slow_request_threshold,
+        trace_collector(config)?,
+    ))
 }
 
 /// Opens the data directory, and starts Raft and the peer port.
@@ -171,6 +182,7 @@ async fn build_instance(
     state: State,
     seals: Arc<ConfiguredSeals>,
     applier: Applier,
+    tracer: Tracer,
     metrics: &Arc<Metrics>,
 ) -> Result<Arc<Instance>, RunError> {
     let cluster_name = config.cluster_name.as_deref().unwrap_or("tenure");
@@ -210,6 +222,7 @@ async fn build_instance(
         cluster_name: cluster_name.to_owned(),
         problems: Arc::new(Problems::new(metrics)),
         metrics: NodeMetrics::new(Arc::clone(metrics)),
+        tracer: Arc::new(tracer),
         audit,
     }))
 }

@@ -15,6 +15,9 @@ pub enum RunError {
     /// The `seal` stanza does not match the cluster's seal.
     #[error("seal: {0}")]
     Seal(String),
+    /// A file of the `telemetry` stanza is unreadable or invalid.
+    #[error("telemetry: {0}")]
+    Telemetry(String),
     /// The store failed to start.
     #[error(transparent)]
     Store(#[from] StartError),

@@ -13,12 +13,13 @@ use tenure_edge::{
 use super::{
     RunError,
     client_listener::RunningListener,
-    settings::{cap_connections, ttl_config},
+    settings::{cap_connections, trace_collector, ttl_config},
 };
 use crate::{
     audit::Audit,
     config::{Config, ConfigSources, matching_listeners, needs_restart},
     state::State,
+    telemetry::{Collector, Tracer},
 };
 
 /// The parts of a running server that a reload updates.
@@ -31,6 +32,7 @@ pub(super) struct Reloader {
     pub state: State,
     pub listeners: Vec<RunningListener>,
     pub audit: Arc<Audit>,
+    pub tracer: Arc<Tracer>,
 }
 
 impl Reloader {
@@ -42,7 +44,7 @@ impl Reloader {
             self.read().await.map(Some)
         };
         match read {
-            Ok(Some((config, ttl))) => self.apply(config, ttl).await,
+            Ok(Some((config, ttl, collector))) => self.apply(config, ttl, collector).await,
             // Reopen the audit files in any case, because they may have been rotated.
             Ok(None) => self.audit.reopen().await,
             Err(error) => {
@@ -71,7 +73,7 @@ impl Reloader {
         }
     }
 
-    async fn read(&self) -> Result<(Config, TtlConfig), RunError> {
+    async fn read(&self) -> Result<(Config, TtlConfig, Option<Collector>), RunError> {
         let sources = self.sources.clone();
         let loaded = tokio::task::spawn_blocking(move || sources.load());
         let task_failed =
@@ -92,10 +94,11 @@ impl Reloader {
 
         cap_connections(&mut config);
         let ttl = ttl_config(&config)?;
-        Ok((config, ttl))
+        let collector = trace_collector(&config)?;
+        Ok((config, ttl, collector))
     }
 
-    async fn apply(&mut self, new: Config, ttl: TtlConfig) {
+    async fn apply(&mut self, new: Config, ttl: TtlConfig, collector: Option<Collector>) {
         for warning in &new.warnings {
             tracing::warn!("{warning}");
         }
@@ -111,6 +114,8 @@ impl Reloader {
         self.state
             .node
             .configure_state_checks(new.storage.state_check);
+        self.tracer
+            .configure(new.telemetry.slow_request_threshold, collector);
         self.audit.configure(new.audit.clone()).await;
 
         // Keep the old values of settings that need a restart, so that the next reload compares
@@ -123,6 +128,8 @@ impl Reloader {
             .empty_directories
             .clone_from(&new.empty_directories);
         effective.audit = new.audit.clone();
+        effective.telemetry.slow_request_threshold = new.telemetry.slow_request_threshold;
+        effective.telemetry.otlp.clone_from(&new.telemetry.otlp);
         (effective.default_lease_ttl, effective.max_lease_ttl) =
             (new.default_lease_ttl, new.max_lease_ttl);
 

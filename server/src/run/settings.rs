@@ -15,6 +15,7 @@ use super::RunError;
 use crate::{
     config::{Config, ReadConfirmation},
     limits,
+    telemetry::Collector,
 };
 
 pub(super) fn ttl_config(config: &Config) -> Result<TtlConfig, RunError> {
@@ -34,6 +35,12 @@ enum TtlErrors {
     Ttl(#[from] TtlError),
     #[error(transparent)]
     Config(#[from] TtlConfigError),
+}
+
+/// Returns the collector of traces, if there is one. This reads its files.
+pub(super) fn trace_collector(config: &Config) -> Result<Option<Collector>, RunError> {
+    let collector = config.telemetry.otlp.as_ref().map(Collector::load);
+    collector.transpose().map_err(RunError::Telemetry)
 }
 
 pub(super) fn node_config(config: &Config) -> NodeConfig {

@@ -67,6 +67,7 @@ impl Listening {
                     state: instance.state.clone(),
                     listeners,
                     audit: Arc::clone(&instance.audit),
+                    tracer: Arc::clone(&instance.tracer),
                 };
                 let result = until_stopped(signals, node, &mut reload).await;
                 (result, reload.listeners)

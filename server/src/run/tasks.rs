@@ -40,6 +40,9 @@ impl Tasks {
         self.start_monitor(server, listeners);
         self.start_leadership(config, server, applier);
         self.start_seal(server);
+
+        let tracer = Arc::clone(&server.instance.tracer);
+        self.spawn_until_stopped(async move { tracer.run().await });
     }
 
     /// Starts a task that needs no cleanup, and is dropped at shutdown.

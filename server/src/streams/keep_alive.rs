@@ -29,6 +29,7 @@ use crate::{
     limits::KEEP_ALIVE_MESSAGE_MS_MAX,
     pipeline::{AnyCall, CallOptions, Context, Pipeline, Scope, forward::is_no_active_node},
     state::{StreamMessage, Subscription},
+    telemetry::TRACEPARENT,
 };
 
 /// The responses of a keep-alive stream.
@@ -59,7 +60,10 @@ impl Streams {
         let slot = slot.inspect_err(|_| metrics.shed(ShedReason::Streams))?;
 
         let (sender, stream) = StreamSender::new(request.extensions().get().cloned())?;
-        let (metadata, extensions, inbound) = request.into_parts();
+        let (mut metadata, extensions, inbound) = request.into_parts();
+        // A stream lasts for days, so its renewals do not belong to the trace that opened it.
+        metadata.remove(TRACEPARENT.as_str());
+
         let task = KeepAliveTask {
             streams: self.clone(),
             pipeline: Arc::clone(pipeline),

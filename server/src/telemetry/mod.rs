@@ -4,6 +4,7 @@
 
 mod expiration;
 mod proposed;
+mod requests;
 mod store;
 mod values;
 
@@ -17,6 +18,7 @@ use tenure_edge::telemetry::Metrics;
 
 pub use expiration::ExpirationMetrics;
 pub use proposed::ProposedMetrics;
+pub use requests::{Collector, Stage, TRACEPARENT, Timeline, TraceContext, Tracer};
 pub use store::StoreMetrics;
 pub use values::{OptionalGauge, gauge_value, label_value};
 

@@ -25,6 +25,7 @@ use tenure_server::{
         },
         mysql::fuzz::{escape_password, statement_hosts},
     },
+    telemetry::TraceContext,
 };
 
 use super::assert_idempotent;
@@ -146,7 +147,8 @@ fn ldap_message(bytes: &[u8]) {
 }
 
 /// An accepted path has no dot segments, a query is decoded exactly once, and a client cannot
-/// override the address that its proxy appends. The input is also tried as a form and a timeout.
+/// override the address that its proxy appends. The input is also tried as a form, a timeout
+/// and a trace context.
 fn http_request(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
 
@@ -157,6 +159,7 @@ fn http_request(bytes: &[u8]) {
 
     let _ = is_valid_form(bytes);
     let _ = query_json(&text);
+    assert_idempotent(&text, |text| Some(TraceContext::parse(text)?.to_string()));
 
     let escaped = text
         .replace('%', "%25")

@@ -11,6 +11,7 @@ mod seal_variables;
 mod self_init;
 mod snapshots;
 mod storage;
+mod telemetry;
 mod top;
 
 use tenure_edge::config::keys::KeyTable;
@@ -20,11 +21,12 @@ pub use audit_collectors::{AUDIT_HTTP_OPTIONS, AUDIT_SOCKET_OPTIONS, AUDIT_SYSLO
 pub use cloud_seal::{SEAL_AZUREKEYVAULT, SEAL_GCPCKMS};
 pub use listener::{LISTENER, SOCKET};
 pub use registration::SERVICE_REGISTRATION;
-pub use seal::{SEAL_AWSKMS, SEAL_SHAMIR, SEAL_STATIC, SEAL_TRANSIT, TELEMETRY};
+pub use seal::{SEAL_AWSKMS, SEAL_SHAMIR, SEAL_STATIC, SEAL_TRANSIT};
 pub use seal_variables::{SEAL_VARIABLES, SealVariable};
 pub use self_init::{CLAIM_FILE, CLAIM_KUBERNETES, INITIALIZE, INITIALIZE_REQUEST, SELF_INIT};
 pub use snapshots::SNAPSHOT_AUTO;
 pub use storage::{FILE, INMEM, PERFORMANCE, RAFT, RETRY_JOIN};
+pub use telemetry::TELEMETRY;
 pub use top::{TOP, VARIABLES};
 
 /// All tables, in the order of the documentation.

@@ -1,13 +1,12 @@
-//! The keys of the `seal` and `telemetry` stanzas.
+//! The keys of the `seal` stanzas.
 
 use tenure_edge::config::keys::UnsupportedKey::{Ignored, Rejected, RejectedUnlessFalse};
 use tenure_edge::config::keys::{
-    ADDRESS, ConfigKey, KeyTable, PATH, SECRET, TEXT, URL, UnsupportedKeys, ValueType,
-    default_false, key, no_default, required,
+    ConfigKey, KeyTable, PATH, SECRET, TEXT, URL, UnsupportedKeys, ValueType, default_false, key,
+    no_default, required,
 };
 
 const NO_PLUGINS: &str = "Tenure does not support plugins";
-const SINKS: &str = "metrics are not pushed; set prometheus_address and scrape them";
 const HEALTH_CHECKS: &str = "the seal provider is contacted only when needed";
 const WEB_IDENTITY: &str = "for a web identity, set AWS_ROLE_ARN, AWS_WEB_IDENTITY_TOKEN_FILE and \
      AWS_ROLE_SESSION_NAME; otherwise let the node's own AWS credentials use the KMS key";
@@ -173,20 +172,6 @@ pub const SEAL_SHAMIR: KeyTable = KeyTable {
     unsupported: UNSUPPORTED_SEAL_KEYS,
 };
 
-/// `telemetry`.
-pub const TELEMETRY: KeyTable = KeyTable {
-    stanza: "telemetry",
-    about: "Metrics settings.",
-    keys: &[key(
-        "prometheus_address",
-        ADDRESS,
-        no_default,
-        "Address that serves `/metrics`, without TLS. A bare port, such as `\":9200\"`, \
-         binds to loopback.",
-    )],
-    unsupported: UNSUPPORTED_TELEMETRY_KEYS,
-};
-
 /// Seal keys of Vault and OpenBao that Tenure ignores or rejects.
 pub(super) const UNSUPPORTED_SEAL_KEYS: UnsupportedKeys = &[
     (
@@ -215,72 +200,4 @@ pub(super) const UNSUPPORTED_SEAL_KEYS: UnsupportedKeys = &[
         Rejected("set AWS_SHARED_CREDENTIALS_FILE instead"),
     ),
     ("shared_creds_profile", Rejected("set AWS_PROFILE instead")),
-];
-
-/// Telemetry keys of Vault and OpenBao that Tenure ignores.
-const UNSUPPORTED_TELEMETRY_KEYS: UnsupportedKeys = &[
-    (
-        "prometheus_retention_time",
-        Ignored("metrics are retained for the lifetime of the process"),
-    ),
-    (
-        "disable_hostname",
-        Ignored("metrics never include the host name"),
-    ),
-    (
-        "enable_hostname_label",
-        Ignored("add the instance label in the scraper"),
-    ),
-    ("usage_gauge_period", Ignored("gauges are always current")),
-    (
-        "maximum_gauge_cardinality",
-        Ignored("label cardinality is already bounded"),
-    ),
-    (
-        "lease_metrics_epsilon",
-        Ignored("leases are counted exactly"),
-    ),
-    (
-        "num_lease_metrics_buckets",
-        Ignored("leases are counted exactly"),
-    ),
-    (
-        "add_lease_metrics_namespace_labels",
-        Ignored("metrics have no namespace labels"),
-    ),
-    (
-        "add_mount_point_rollback_metrics",
-        Ignored("Tenure has no rollback manager"),
-    ),
-    ("filter_default", Ignored("filter metrics in the scraper")),
-    ("prefix_filter", Ignored("filter metrics in the scraper")),
-    (
-        "metrics_prefix",
-        Ignored("metric names always start with tenure_"),
-    ),
-    (
-        "unauthenticated_metrics_access",
-        Ignored("anyone who can reach prometheus_address can read metrics"),
-    ),
-    ("statsd_address", Ignored(SINKS)),
-    ("statsite_address", Ignored(SINKS)),
-    ("dogstatsd_addr", Ignored(SINKS)),
-    ("dogstatsd_tags", Ignored(SINKS)),
-    ("circonus_api_token", Ignored(SINKS)),
-    ("circonus_api_app", Ignored(SINKS)),
-    ("circonus_api_url", Ignored(SINKS)),
-    ("circonus_submission_interval", Ignored(SINKS)),
-    ("circonus_submission_url", Ignored(SINKS)),
-    ("circonus_check_id", Ignored(SINKS)),
-    ("circonus_check_force_metric_activation", Ignored(SINKS)),
-    ("circonus_check_instance_id", Ignored(SINKS)),
-    ("circonus_check_search_tag", Ignored(SINKS)),
-    ("circonus_check_display_name", Ignored(SINKS)),
-    ("circonus_check_tags", Ignored(SINKS)),
-    ("circonus_broker_id", Ignored(SINKS)),
-    ("circonus_broker_select_tag", Ignored(SINKS)),
-    ("stackdriver_project_id", Ignored(SINKS)),
-    ("stackdriver_location", Ignored(SINKS)),
-    ("stackdriver_namespace", Ignored(SINKS)),
-    ("stackdriver_debug_logs", Ignored(SINKS)),
 ];

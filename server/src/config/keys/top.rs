@@ -43,7 +43,7 @@ pub const TOP: KeyTable = KeyTable {
             "telemetry",
             ValueType::Stanza,
             no_default,
-            "Metrics settings.",
+            "Metrics and tracing settings.",
         ),
         key(
             "audit",

@@ -28,7 +28,7 @@ fn ensure_statement_finished(database: &impl TestDatabase, session: &str) -> Tes
 pub(super) async fn abandoned_request_leaves_no_user<D: TestDatabase>(
     scenario: &Scenario,
 ) -> TestResult {
-    let (cluster, database, mut http) = with_stable_server::<D>(scenario, ("1h", "1h")).await?;
+    let (mut cluster, database, mut http) = with_stable_server::<D>(scenario, ("1h", "1h")).await?;
     let root = cluster.root();
     // The caller disconnects.
     let mut caller = Http::connect(&cluster, 1, root.expose()).await?;
@@ -44,6 +44,10 @@ pub(super) async fn abandoned_request_leaves_no_user<D: TestDatabase>(
     wait_for_no_leases(&mut http).await?;
     wait_for_no_users(&database).await?;
     scenario.log("a disconnected caller left nothing behind");
+
+    // The request counts as slow, because its timeline lasts until the database responds.
+    let active = cluster.wait_active().await?;
+    cluster.node(active)?.wait_for_log(",external:").await?;
 
     // The caller's token is revoked while the user is being created.
     let created = http.request("POST", "auth/token/create", r#"{"policies":["root"],"ttl":"1h"}"#);

@@ -3,6 +3,7 @@
 mod counts;
 mod problems;
 mod storage;
+mod traces;
 
 use tenure_client::Health;
 use tenure_tests::server_cluster::{ServerNode, WAIT_TIMEOUT, wait_until};
