@@ -55,6 +55,12 @@ pub const TEMPLATE_WATCH_RETRY_MS: u64 = 1_000;
 pub const TEMPLATE_WATCH_RETRY_MS_MAX: u64 = 300_000;
 /// Minimum interval between reads of a secret that keeps changing.
 pub const TEMPLATE_CHANGE_MS_MIN: u64 = 25;
+/// While fetches are pending, the interval between renderings is at least this long for each secret.
+pub const TEMPLATE_BATCH_US_PER_SECRET: u64 = 500;
+/// Upper bound of that interval, and so the longest delay that one secret can cause for another.
+pub const TEMPLATE_BATCH_MS_MAX: u64 = 1_000;
+/// Maximum renderings in one poll interval that are caused by unchanged secrets.
+pub const TEMPLATE_POLL_RENDERINGS_MAX: u32 = 10;
 /// Maximum backoff between reads of a static role whose rotation is overdue.
 pub const TEMPLATE_OVERDUE_MS_MAX: u64 = 10_000;
 /// That backoff is the time since the rotation became due, divided by this.

@@ -15,6 +15,7 @@ use super::config::Settings;
 use super::fetch::Upstream;
 use super::language::FetchedValues;
 use super::response::{lease_or_accessor, lookup};
+use super::schedule::earlier;
 use super::store::{FetchEvent, Store};
 use super::watcher::Watcher;
 use crate::limits::RUN_SPLAY_TTL_DIVISOR;
@@ -76,23 +77,35 @@ impl<U: Upstream> EnvironmentSource<U> {
         };
         let mut session = Some(Arc::clone(&first));
 
-        let queries = self.bindings.queries();
         let mut store = Store::new(self.upstream.clone(), Settings::default());
         store.watcher = self
             .follows_changes
             .then(|| Watcher::new(self.sessions.clone()));
-        store.set_tracked_queries(&queries, Instant::now());
+        store.set_tracked_queries(&self.bindings.queries(), Instant::now());
 
+        // The time of the first change that has not been published.
+        let mut changed_at = None;
         while self.follows_changes || !self.has_published() {
-            let next_fetch = store.start_due_fetches(Instant::now());
+            let now = Instant::now();
+            let next_fetch = store.start_due_fetches(now);
+
+            let publish_at = changed_at.map(|changed_at| store.after_batch(changed_at, now));
+            if publish_at.is_some_and(|due| due <= now) {
+                let is_first = !self.has_published();
+                self.publish(&store)?;
+                if is_first {
+                    self.note_first_values(&store.fetched_values(), &first);
+                }
+
+                changed_at = None;
+                store.start_batch(now);
+                continue;
+            }
+
             tokio::select! {
                 event = store.next_event() => match event {
-                    FetchEvent::Changed { .. } if queries.iter().all(|query| store.has_value(query)) => {
-                        let is_first = !self.has_published();
-                        self.publish(&store)?;
-                        if is_first {
-                            self.note_first_values(&store.fetched_values(), &first);
-                        }
+                    FetchEvent::Changed { .. } if store.has_all_values() => {
+                        changed_at.get_or_insert_with(Instant::now);
                     }
                     FetchEvent::Failed(query, _, problem) if self.has_published() => {
                         tracing::warn!(target: LOG, "{query}: {problem}; the program keeps its variables");
@@ -102,7 +115,7 @@ impl<U: Upstream> EnvironmentSource<U> {
                         let problem = problem.trim_end();
                         return Err(EnvironmentError::Read(format!("{query}: {problem}{hint}")));
                     }
-                    FetchEvent::Changed { .. } | FetchEvent::Unchanged => {}
+                    FetchEvent::Changed { .. } | FetchEvent::Polled { .. } | FetchEvent::Unchanged => {}
                 },
                 Ok(()) = self.sessions.changed() => {
                     let old = std::mem::replace(&mut session, self.sessions.borrow().clone());
@@ -115,7 +128,7 @@ impl<U: Upstream> EnvironmentSource<U> {
                     Ok(lease) => store.lease_terminated(&lease, Instant::now()),
                     Err(_) => store.refresh(Instant::now()),
                 },
-                () = until(next_fetch) => {}
+                () = until(earlier(next_fetch, publish_at)) => {}
             }
         }
 

@@ -10,11 +10,12 @@ use tokio::time::Instant;
 
 use super::command::Command;
 use super::config::{Destination, TemplateBody, TemplateConfig, TemplateSource};
+use super::delays::backoff;
 use super::language::{Program, Query, TemplateOptions, to_text};
-use super::store::backoff;
 use crate::wait::Backoff;
 
 /// Where a template's output goes.
+#[derive(Clone)]
 pub(super) enum Target {
     File(Destination),
     Variable(String),
@@ -38,6 +39,8 @@ pub(super) struct Job {
     pub has_rendered: bool,
     /// Whether a static role in the template has switched users since its output was last written.
     pub has_stale_user: bool,
+    /// Whether a poll that found no change still has to schedule a rendering.
+    pub is_polled: bool,
     /// Backoff after failed renderings.
     pub backoff: Backoff,
 }
@@ -101,6 +104,7 @@ fn build_job(body: &TemplateBody, target: Target, to: &Path) -> Result<Job, Stri
         first_change_at: None,
         has_rendered: false,
         has_stale_user: false,
+        is_polled: false,
         backoff: backoff(),
     })
 }

@@ -2,6 +2,7 @@
 //! fetches the secrets that they use, and `run` connects the two. All secrets are read through the
 //! agent's own proxy.
 
+mod batch;
 mod bindings;
 mod certificate;
 #[cfg(test)]
@@ -11,8 +12,10 @@ mod command;
 pub mod config;
 #[cfg(test)]
 mod config_tests;
+mod delays;
 mod environment;
 mod fetch;
+mod fetch_queue;
 mod file;
 mod group;
 mod job;
@@ -20,9 +23,11 @@ pub mod keys;
 pub mod language;
 mod mount;
 mod os;
+mod output;
 mod platform;
 mod response;
 mod run;
+mod schedule;
 mod store;
 mod supervisor;
 mod terminal;

@@ -2,27 +2,24 @@
 //! the file is written and the template's command runs.
 
 use std::collections::VecDeque;
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt as _;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::SystemTime;
 
-use tenure_core::types::UnixMillis;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::LOG;
 use super::child::{Variables, supervise};
 use super::command::Command;
 use super::config::TemplateConfig;
 use super::fetch::Upstream;
-use super::job::{Job, Target, build_jobs};
-use super::language::{ExtraFile, Query};
+use super::job::build_jobs;
+use super::output::{Attempt, Completion, Output, render_all};
+use super::schedule::{Schedule, earlier};
 use super::store::{FetchEvent, Store};
 use super::watcher::Watcher;
-use super::{LOG, file};
 use crate::session::Sessions;
 use crate::wait::until;
 
@@ -51,7 +48,9 @@ pub enum TemplateError {
 type CommandFuture = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 
 struct Renderer<U> {
-    jobs: Vec<Job>,
+    schedule: Schedule,
+    /// Whether the templates' queries may differ from those that the store tracks.
+    has_new_queries: bool,
     store: Store<U>,
     config_updates: watch::Receiver<TemplateConfig>,
     queued_commands: VecDeque<Command>,
@@ -100,7 +99,8 @@ pub async fn run<U: Upstream>(
     };
 
     let mut renderer = Renderer {
-        jobs,
+        schedule: Schedule::new(jobs),
+        has_new_queries: false,
         config_updates,
         store: Store::new(upstream, config.settings),
         queued_commands: VecDeque::new(),
@@ -152,24 +152,23 @@ impl<U: Upstream> Renderer<U> {
         let mut current_session = sessions.borrow_and_update().clone();
         let mut terminations_open = true;
         loop {
-            self.render_due(exit_after_render).await;
+            let now = Instant::now();
+            if self.next_rendering(now).is_some_and(|due| due <= now) {
+                self.render_due(exit_after_render).await;
+            }
             self.start_command();
 
             if let Some(failure) = self.failure.take() {
                 return Err(TemplateError::Failed(failure));
             }
-            let all_rendered = self.jobs.iter().all(|job| job.has_rendered);
+            let all_rendered = self.schedule.has_rendered_all();
             if exit_after_render && all_rendered && self.running_command.is_none() {
                 return Ok(RenderExit::Rendered);
             }
 
-            let next_wakeup = self.store.start_due_fetches(Instant::now());
-            let due_times = self
-                .jobs
-                .iter()
-                .filter_map(|job| job.next_render_at)
-                .chain(next_wakeup);
-            let next_wakeup = due_times.min();
+            let now = Instant::now();
+            let next_fetch = self.store.start_due_fetches(now);
+            let next_wakeup = earlier(next_fetch, self.next_rendering(now));
 
             tokio::select! {
                 () = stop.cancelled() => return Ok(RenderExit::Stopped),
@@ -200,13 +199,15 @@ impl<U: Upstream> Renderer<U> {
         config.variables.clear();
         match build_jobs(&config) {
             Ok(files) => {
-                self.jobs.retain(Job::is_variable);
-                if files.is_empty() {
-                    // Unused secrets are normally dropped after a rendering. With no file templates
-                    // left, the reload triggers no rendering, so drop them now.
+                let triggers_rendering = !files.is_empty();
+                self.schedule.replace_files(files);
+
+                // Unused secrets are dropped after the rendering, or now if there is none.
+                self.has_new_queries = true;
+                if !triggers_rendering {
                     self.update_tracked_queries();
                 }
-                self.jobs.splice(0..0, files);
+
                 self.store.set_settings(config.settings, Instant::now());
                 tracing::info!(target: LOG, "reloaded the templates");
             }
@@ -217,29 +218,23 @@ impl<U: Upstream> Renderer<U> {
     }
 
     fn handle_event(&mut self, event: FetchEvent, exit_after_render: bool) {
+        let now = Instant::now();
+
         match event {
             FetchEvent::Unchanged => {}
             FetchEvent::Changed {
                 query,
                 switches_user,
-            } => {
-                let now = Instant::now();
-                for job in self
-                    .jobs
-                    .iter_mut()
-                    .filter(|job| job.queries.contains(&query))
-                {
-                    job.has_stale_user |= switches_user;
-                    job.schedule(now);
-                }
+            } => self.schedule.record_change(&query, switches_user, now),
+            FetchEvent::Polled { query, interval } => {
+                self.schedule.record_poll(&query, interval, now);
             }
             FetchEvent::Failed(query, failures, problem) => {
                 tracing::warn!(target: LOG, "{query}: {problem} (attempt {failures})");
 
-                let fatal = |job: &Job| job.fatal && job.queries.contains(&query);
                 if self.store.settings.exit_on_failure
                     && failures >= self.store.settings.attempts
-                    && self.jobs.iter().any(fatal)
+                    && self.schedule.is_fatal(&query)
                 {
                     let plural = if failures == 1 { "" } else { "s" };
                     let failure = format!("{query}: {problem}, after {failures} attempt{plural}");
@@ -251,91 +246,104 @@ impl<U: Upstream> Renderer<U> {
         }
     }
 
-    /// Renders the templates that are due, and updates the set of secrets to fetch.
+    fn next_rendering(&self, now: Instant) -> Option<Instant> {
+        let due = self.schedule.next_due_time()?;
+        Some(self.store.after_batch(due, now))
+    }
+
+    /// Renders the templates that are due, and updates the set of secrets to fetch. They are always
+    /// rendered together, because they may hold parts of one credential.
     async fn render_due(&mut self, exit_after_render: bool) {
-        let now = Instant::now();
-        self.align_user_switches(now);
+        let due = self.schedule.take_due(Instant::now());
+        if due.is_empty() {
+            // A `wait` has postponed the rendering.
+            self.schedule.summarize();
+            return;
+        }
 
-        let mut any_rendered = false;
-        for job_index in 0..self.jobs.len() {
-            let Some(job) = self.jobs.get_mut(job_index).filter(|job| job.is_due(now)) else {
-                continue;
-            };
-            any_rendered = true;
-            job.next_render_at = None;
+        #[cfg(test)]
+        super::tests::PASSES.with(|passes| passes.update(|count| count + 1));
 
-            let program = Arc::clone(&job.program);
-            let values = self.store.fetched_values();
-            let rendering = tokio::task::spawn_blocking(move || {
-                let rendering = program.render(&values, wall_clock());
-                let certificate_files: Vec<_> = rendering
-                    .queries
-                    .iter()
-                    .filter(|query| matches!(query, Query::Certificate { .. }))
-                    .filter(|query| !values.contains_key(query))
-                    .map(|query| {
-                        let files = program.output_files(&values, &rendering.queries, wall_clock());
-                        (query.clone(), files)
-                    })
-                    .collect();
-                (rendering, certificate_files)
-            });
-            let Ok((rendering, certificate_files)) = rendering.await else {
-                self.record_failure(job_index, "rendering was aborted", true);
-                continue;
-            };
+        let jobs = due.iter().filter_map(|at| self.schedule.jobs.get(*at));
+        let has_variable = jobs.clone().any(|job| job.is_variable());
+        let templates = jobs.map(|job| (Arc::clone(&job.program), job.target.clone()));
+        let attempts = render_all(templates.collect(), self.store.fetched_values()).await;
 
-            self.store.certificate_files.extend(certificate_files);
-            job.queries = rendering.queries;
-            if !job.queries.iter().all(|query| self.store.has_value(query)) {
-                continue;
-            }
-
-            job.first_change_at = None;
-            if let Some(warning) = rendering.warning {
-                tracing::warn!(target: LOG, "{}: {warning}; it is rendered because error_on_missing_key is false", job.name);
-            }
-
-            // One incomplete write of a secret must not stop every agent that watches it.
-            let keeps_running = rendering.lacks_value && !exit_after_render && job.has_output();
-            let written = match rendering.output {
-                Ok(text) => {
-                    self.write_output(job_index, text, rendering.extra_files)
-                        .await
-                }
-                Err(problem) => Err(problem),
-            };
-            if let Err(problem) = written {
-                self.record_failure(job_index, &problem, !keeps_running);
+        for (job_index, attempt) in due.into_iter().zip(attempts) {
+            match attempt {
+                Some(attempt) => self.record_attempt(job_index, attempt, exit_after_render),
+                None => self.record_failure(job_index, "rendering was aborted", true),
             }
         }
 
-        if any_rendered {
-            self.update_tracked_queries();
+        self.schedule.summarize();
+        self.store.start_batch(Instant::now());
+        self.update_tracked_queries();
+        if has_variable {
             self.publish_variables();
         }
     }
 
-    /// Makes all templates with a stale user due as soon as one is. One may have the user and
-    /// another the password, and their `wait` settings must not separate the two.
-    fn align_user_switches(&mut self, now: Instant) {
-        if !self
-            .jobs
-            .iter()
-            .any(|job| job.has_stale_user && job.is_due(now))
-        {
+    fn record_attempt(&mut self, job_index: usize, attempt: Attempt, exit_after_render: bool) {
+        let Some(job) = self.schedule.jobs.get_mut(job_index) else {
             return;
+        };
+
+        self.store
+            .certificate_files
+            .extend(attempt.certificate_files);
+        self.has_new_queries |= job.queries != attempt.queries;
+        job.queries = attempt.queries;
+
+        if let Some(completion) = attempt.completion {
+            self.record_completion(job_index, completion, exit_after_render);
+        }
+    }
+
+    fn record_completion(
+        &mut self,
+        job_index: usize,
+        completion: Completion,
+        exit_after_render: bool,
+    ) {
+        let Some(job) = self.schedule.jobs.get_mut(job_index) else {
+            return;
+        };
+
+        job.first_change_at = None;
+        if let Some(warning) = completion.warning {
+            tracing::warn!(target: LOG, "{}: {warning}; it is rendered because error_on_missing_key is false", job.name);
         }
 
-        for job in self.jobs.iter_mut().filter(|job| job.has_stale_user) {
-            job.next_render_at = job.next_render_at.map(|_| now);
+        match completion.output {
+            Ok(Output::File { changed }) => {
+                job.record_success();
+                if changed {
+                    tracing::info!(target: LOG, "rendered {}", job.name);
+                    let command = job
+                        .command
+                        .clone()
+                        .filter(|one| !self.queued_commands.contains(one));
+                    self.queued_commands.extend(command);
+                }
+            }
+            Ok(Output::Variable(name, value)) => {
+                job.record_success();
+                self.variables.insert(name, value);
+            }
+            Err(problem) => {
+                // One incomplete write of a secret must not stop every agent that watches it.
+                let keeps_running =
+                    completion.lacks_value && !exit_after_render && job.has_output();
+                self.record_failure(job_index, &problem, !keeps_running);
+            }
         }
     }
 
     /// Passes changed variables to the child process, all at once. They are held back while one of
     /// them is missing, or still belongs to a static role's previous user.
     fn publish_variables(&self) {
-        let mut jobs = self.jobs.iter().filter(|job| job.is_variable());
+        let mut jobs = self.schedule.jobs.iter().filter(|job| job.is_variable());
         let is_complete = jobs.all(|job| job.has_rendered && !job.has_stale_user);
         let is_published = self.variables_sender.borrow().as_ref() == Some(&self.variables);
 
@@ -346,13 +354,15 @@ impl<U: Upstream> Renderer<U> {
     }
 
     fn update_tracked_queries(&mut self) {
-        let wanted = self.jobs.iter().flat_map(|job| job.queries.iter().cloned());
-        self.store
-            .set_tracked_queries(&wanted.collect(), Instant::now());
+        if std::mem::take(&mut self.has_new_queries) {
+            self.schedule.index();
+            self.store
+                .set_tracked_queries(&self.schedule.queries(), Instant::now());
+        }
     }
 
     fn record_failure(&mut self, job_index: usize, problem: &str, may_exit: bool) {
-        let Some(job) = self.jobs.get_mut(job_index) else {
+        let Some(job) = self.schedule.jobs.get_mut(job_index) else {
             return;
         };
         job.next_render_at = Some(Instant::now() + job.backoff.next_delay());
@@ -360,54 +370,6 @@ impl<U: Upstream> Renderer<U> {
         if may_exit && self.store.settings.exit_on_failure && job.fatal {
             self.failure = Some(format!("{}: {problem}", job.name));
         }
-    }
-
-    async fn write_output(
-        &mut self,
-        job_index: usize,
-        text: Vec<u8>,
-        extra_files: Vec<ExtraFile>,
-    ) -> Result<(), String> {
-        let Some(job) = self.jobs.get_mut(job_index) else {
-            return Ok(());
-        };
-
-        let mut extra_changed = false;
-        if !extra_files.is_empty() {
-            let written = tokio::task::spawn_blocking(move || file::write_extra(extra_files));
-            extra_changed = written.await.map_err(|error| error.to_string())??;
-        }
-
-        match &job.target {
-            Target::File(to) => {
-                let to = to.clone();
-                let written = tokio::task::spawn_blocking(move || file::write(&to, &text)).await;
-                let changed = written
-                    .map_err(|error| error.to_string())?
-                    .map_err(|error| format!("failed to write the file: {error}"))?;
-
-                job.record_success();
-                if changed || extra_changed {
-                    tracing::info!(target: LOG, "rendered {}", job.name);
-                    let command = job
-                        .command
-                        .clone()
-                        .filter(|one| !self.queued_commands.contains(one));
-                    self.queued_commands.extend(command);
-                }
-            }
-            Target::Variable(name) => {
-                if text.contains(&0) {
-                    return Err("an environment variable cannot contain a NUL byte".to_owned());
-                }
-
-                self.variables
-                    .insert(name.clone(), OsString::from_vec(text));
-                job.record_success();
-            }
-        }
-
-        Ok(())
     }
 
     /// Starts the next queued command. Commands run one at a time, after the due templates are
@@ -445,10 +407,4 @@ async fn wait_for_command(
         Some((_, running_command)) => running_command.await,
         None => std::future::pending().await,
     }
-}
-
-fn wall_clock() -> UnixMillis {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    let millis = now.map_or(0, |now| u64::try_from(now.as_millis()).unwrap_or_default());
-    UnixMillis::new(millis)
 }

@@ -10,20 +10,20 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::Instant;
 
+use super::batch::Batch;
 use super::certificate;
 use super::config::Settings;
+use super::delays::{backoff, refresh_delay};
 use super::fetch::{Fetcher, Upstream};
-use super::language::{FetchedValues, Query};
+use super::fetch_queue::FetchQueue;
+use super::language::{FetchedValues, Query, Value};
 use super::response::{Fetched, Validity, lease_or_accessor};
 use super::watcher::{Watch, WatchTarget, Watcher};
 use crate::limits::{
-    TEMPLATE_CHANGE_MS_MIN, TEMPLATE_FILE_MS, TEMPLATE_LEASE_MS_MIN, TEMPLATE_OVERDUE_DIVISOR,
-    TEMPLATE_OVERDUE_MS_MAX, TEMPLATE_RETRY_MS, TEMPLATE_RETRY_MS_MAX,
+    TEMPLATE_CHANGE_MS_MIN, TEMPLATE_LEASE_MS_MIN, TEMPLATE_OVERDUE_DIVISOR,
+    TEMPLATE_OVERDUE_MS_MAX,
 };
-use crate::wait::{Backoff, backoff_between, jitter};
-
-/// Longer TTLs are treated as this, so that they cannot overflow an `Instant`.
-const TTL_MAX: Duration = Duration::from_secs(3_650 * 86_400);
+use crate::wait::Backoff;
 
 type FetchResult = (Result<Fetched, String>, Option<WatchTarget>);
 type FetchFuture = Pin<Box<dyn Future<Output = (Query, FetchResult)> + Send>>;
@@ -37,6 +37,13 @@ pub(super) enum FetchEvent {
         /// Whether the value is a static role that now serves its other user.
         switches_user: bool,
     },
+    /// A periodic read found a static secret unchanged. As in Vault Agent, its templates are still
+    /// rendered. That updates timestamps, and restores a file that was modified or deleted.
+    Polled {
+        query: Query,
+        /// The time until the next read.
+        interval: Duration,
+    },
     /// The value is unchanged.
     Unchanged,
     /// The fetch failed. Includes the number of consecutive failures.
@@ -44,13 +51,10 @@ pub(super) enum FetchEvent {
 }
 
 struct Entry {
-    /// The time of the next fetch, or `None` while a fetch is in flight.
-    next_fetch_at: Option<Instant>,
     /// The time of the last successful fetch.
     last_fetched_at: Option<Instant>,
     failures: u32,
     backoff: Backoff,
-    during_fetch: DuringFetch,
     watch: Option<Watch>,
     /// Whether the watch, not the schedule, requested the next or current fetch.
     is_notified: bool,
@@ -87,6 +91,12 @@ pub(super) struct Store<U> {
     /// `None` if the agent exits after the first rendering.
     pub watcher: Option<Watcher>,
     entries: BTreeMap<Query, Entry>,
+    queue: FetchQueue,
+    /// The tracked queries that are being fetched.
+    fetching: BTreeMap<Query, DuringFetch>,
+    /// The queries whose values have each lease ID or token accessor.
+    leases: BTreeMap<String, BTreeSet<Query>>,
+    batch: Batch,
     /// For each certificate without a value, the files in which an earlier run may have left it.
     pub certificate_files: BTreeMap<Query, Vec<PathBuf>>,
     fetched_values: Arc<FetchedValues>,
@@ -100,6 +110,10 @@ impl<U: Upstream> Store<U> {
             settings,
             watcher: None,
             entries: BTreeMap::new(),
+            queue: FetchQueue::default(),
+            fetching: BTreeMap::new(),
+            leases: BTreeMap::new(),
+            batch: Batch::default(),
             certificate_files: BTreeMap::new(),
             fetched_values: Arc::default(),
             in_flight: FuturesUnordered::new(),
@@ -110,8 +124,23 @@ impl<U: Upstream> Store<U> {
         Arc::clone(&self.fetched_values)
     }
 
-    pub fn has_value(&self, query: &Query) -> bool {
-        self.fetched_values.contains_key(query)
+    pub fn has_all_values(&self) -> bool {
+        self.fetched_values.len() == self.entries.len()
+    }
+
+    /// Records that the values have just been rendered. Call it before tracking new queries.
+    pub fn start_batch(&mut self, now: Instant) {
+        self.batch = Batch::starting_at(now);
+    }
+
+    /// Returns the time for a rendering that is due at `due`. It is later only if the last one was
+    /// recent, and more values are about to arrive.
+    pub fn after_batch(&self, due: Instant, now: Instant) -> Instant {
+        let is_queued = self.queue.first_due_time().is_some_and(|due| due <= now);
+        let is_busy = is_queued || !self.fetching.is_empty();
+
+        let end = self.batch.end(self.entries.len()).filter(|_| is_busy);
+        end.map_or(due, |end| end.max(due))
     }
 
     /// Applies reloaded settings.
@@ -121,57 +150,65 @@ impl<U: Upstream> Store<U> {
         if !toggles_watches {
             return;
         }
+
         // A watch starts or stops after a read, and the next poll may be far away.
-        for (query, entry) in &mut self.entries {
+        for query in self.entries.keys() {
             let lease = self.fetched_values.get(query).and_then(lease_or_accessor);
-            if matches!(query, Query::Read(_)) && lease.is_none() {
-                entry.next_fetch_at = entry.next_fetch_at.map(|_| now);
+            let is_static = matches!(query, Query::Read(_)) && lease.is_none();
+            if is_static && !self.fetching.contains_key(query) {
+                self.queue.set(query, now);
             }
         }
     }
 
     /// Sets the queries to track, and drops all others.
     pub fn set_tracked_queries(&mut self, wanted: &BTreeSet<Query>, now: Instant) {
-        self.entries.retain(|query, _| wanted.contains(query));
-        self.certificate_files
-            .retain(|query, _| wanted.contains(query));
-        if self
-            .fetched_values
-            .keys()
-            .any(|query| !wanted.contains(query))
-        {
-            Arc::make_mut(&mut self.fetched_values).retain(|query, _| wanted.contains(query));
+        if self.entries.keys().any(|query| !wanted.contains(query)) {
+            self.retain(|query| wanted.contains(query));
         }
 
         for query in wanted {
             if !self.entries.contains_key(query) {
                 let entry = Entry {
-                    next_fetch_at: Some(now),
                     last_fetched_at: None,
                     failures: 0,
                     backoff: backoff(),
-                    during_fetch: DuringFetch::default(),
                     watch: None,
                     is_notified: false,
                     overdue_since: None,
                 };
                 self.entries.insert(query.clone(), entry);
+                self.queue.set(query, now);
+                self.batch.record_discovery(query);
             }
         }
+    }
+
+    fn retain(&mut self, is_wanted: impl Fn(&Query) -> bool) {
+        self.entries.retain(|query, _| is_wanted(query));
+        self.queue.retain(&is_wanted);
+        self.fetching.retain(|query, _| is_wanted(query));
+        self.certificate_files.retain(|query, _| is_wanted(query));
+        Arc::make_mut(&mut self.fetched_values).retain(|query, _| is_wanted(query));
+
+        self.leases.retain(|_, queries| {
+            queries.retain(&is_wanted);
+            !queries.is_empty()
+        });
     }
 
     /// Schedules an immediate fetch of everything that may depend on the token, such as leases and
     /// `auth/token/lookup-self`. Used after a new login. Writes without a lease are not repeated.
     pub fn refresh(&mut self, now: Instant) {
-        for (query, entry) in &mut self.entries {
+        for (query, entry) in &self.entries {
             let leased = self
                 .fetched_values
                 .get(query)
                 .is_some_and(|value| lease_or_accessor(value).is_some());
-            if entry.next_fetch_at.is_none() {
-                entry.during_fetch.refresh_requested = true;
+            if let Some(during_fetch) = self.fetching.get_mut(query) {
+                during_fetch.refresh_requested = true;
             } else if leased || entry.failures > 0 || !query.is_write() {
-                entry.next_fetch_at = Some(now);
+                self.queue.set(query, now);
             }
         }
     }
@@ -179,69 +216,73 @@ impl<U: Upstream> Store<U> {
     /// Schedules a refetch of the secret with this lease. A minimum interval applies, so that
     /// leases that are revoked immediately do not create a database user every few milliseconds.
     pub fn lease_terminated(&mut self, lease: &Arc<str>, now: Instant) {
-        for (query, entry) in &mut self.entries {
-            let current_lease = self.fetched_values.get(query).and_then(lease_or_accessor);
-            if entry.next_fetch_at.is_none() {
-                entry.during_fetch.terminated.push(Arc::clone(lease));
-            } else if current_lease.as_deref() == Some(&**lease) {
-                let min_interval = Duration::from_millis(TEMPLATE_LEASE_MS_MIN);
-                let earliest = entry
-                    .last_fetched_at
-                    .and_then(|fetched| fetched.checked_add(min_interval));
-                entry.next_fetch_at = Some(earliest.map_or(now, |earliest| earliest.max(now)));
-            }
+        for during_fetch in self.fetching.values_mut() {
+            during_fetch.terminated.push(Arc::clone(lease));
+        }
+
+        let holders = self.leases.get(&**lease).into_iter().flatten();
+        for query in holders.filter(|query| !self.fetching.contains_key(query)) {
+            let min_interval = Duration::from_millis(TEMPLATE_LEASE_MS_MIN);
+            let earliest = self
+                .entries
+                .get(query)
+                .and_then(|entry| entry.last_fetched_at?.checked_add(min_interval));
+            let due = earliest.map_or(now, |earliest| earliest.max(now));
+            self.queue.set(query, due);
         }
     }
 
     /// Schedules a read of a secret that may have changed.
     pub fn secret_changed(&mut self, query: &Query, now: Instant) {
-        let Some(entry) = self.entries.get_mut(query) else {
-            return;
-        };
-        let min_interval = Duration::from_millis(TEMPLATE_CHANGE_MS_MIN);
-        let earliest = entry
-            .last_fetched_at
-            .map_or(now, |fetched| fetched + min_interval);
-        match &mut entry.next_fetch_at {
-            Some(due) => (*due, entry.is_notified) = (earliest.min(*due), true),
-            // The read in flight may have been served before the change.
-            None => entry.during_fetch.changed = true,
+        // The read in flight may have been served before the change.
+        if let Some(during_fetch) = self.fetching.get_mut(query) {
+            during_fetch.changed = true;
+        }
+
+        if let Some(due) = self.queue.due_time(query)
+            && let Some(entry) = self.entries.get_mut(query)
+        {
+            let min_interval = Duration::from_millis(TEMPLATE_CHANGE_MS_MIN);
+            let earliest = entry
+                .last_fetched_at
+                .map_or(now, |fetched| fetched + min_interval);
+
+            entry.is_notified = true;
+            self.queue.set(query, earliest.min(due));
         }
     }
 
-    /// Starts the fetches that are due, and returns the time at which the next fetch is due.
+    /// Starts the fetches that are due, and returns the time at which the next fetch is due. That
+    /// is `None` if the next fetch waits for another to finish.
     pub fn start_due_fetches(&mut self, now: Instant) -> Option<Instant> {
-        let mut next: Option<Instant> = None;
-        for (query, entry) in &mut self.entries {
-            let Some(due) = entry.next_fetch_at else {
-                continue;
-            };
-
-            if due > now {
-                next = Some(next.map_or(due, |next| next.min(due)));
-            } else if self.in_flight.len() < self.settings.max_connections {
-                entry.next_fetch_at = None;
-                let fetcher = self.fetcher.clone();
-                let query = query.clone();
-                let files = self.certificate_files.remove(&query).unwrap_or_default();
-                let threshold = self.settings.renewal_threshold;
-                self.in_flight.push(Box::pin(async move {
-                    if let Query::Certificate {
-                        path, parameters, ..
-                    } = &query
-                        && let Some(found) =
-                            certificate::from_files(&files, parameters, threshold).await
-                        && fetcher.may_reuse(path, &found).await
-                    {
-                        return (query, (Ok(found), None));
-                    }
-                    let fetched = fetcher.fetch(&query).await;
-                    (query, fetched)
-                }));
-            }
+        while self.in_flight.len() < self.settings.max_connections
+            && let Some(query) = self.queue.pop_due(now)
+        {
+            self.start_fetch(query);
         }
 
-        next
+        self.queue.first_due_time().filter(|due| *due > now)
+    }
+
+    fn start_fetch(&mut self, query: Query) {
+        self.fetching.insert(query.clone(), DuringFetch::default());
+
+        let fetcher = self.fetcher.clone();
+        let files = self.certificate_files.remove(&query).unwrap_or_default();
+        let threshold = self.settings.renewal_threshold;
+        self.in_flight.push(Box::pin(async move {
+            if let Query::Certificate {
+                path, parameters, ..
+            } = &query
+                && let Some(found) = certificate::from_files(&files, parameters, threshold).await
+                && fetcher.may_reuse(path, &found).await
+            {
+                return (query, (Ok(found), None));
+            }
+
+            let fetched = fetcher.fetch(&query).await;
+            (query, fetched)
+        }));
     }
 
     /// Waits for a fetch to finish, or for a watch to request one. Cancel safe.
@@ -261,8 +302,9 @@ impl<U: Upstream> Store<U> {
         let Some(entry) = self.entries.get_mut(&query) else {
             return FetchEvent::Unchanged;
         };
-        let during_fetch = std::mem::take(&mut entry.during_fetch);
+        let during_fetch = self.fetching.remove(&query).unwrap_or_default();
         let was_notified = std::mem::take(&mut entry.is_notified);
+        self.batch.record_result(&query);
 
         match (
             self.watcher
@@ -302,7 +344,9 @@ impl<U: Upstream> Store<U> {
                 };
 
                 let old = self.fetched_values.get(&query);
-                if !old.is_some_and(|old| fetched.is_same_as(old)) {
+                let is_same = old.is_some_and(|old| fetched.is_same_as(old));
+                let switches_user = old.is_some_and(|old| fetched.switches_user(old));
+                if !is_same {
                     entry.overdue_since = None;
                 }
                 let validity = entry.back_off_if_overdue(fetched.validity, now);
@@ -312,14 +356,30 @@ impl<U: Upstream> Store<U> {
                 } else {
                     refresh_delay(validity, &self.settings)
                 };
-                entry.next_fetch_at = Some(now + delay);
+                self.queue.set(&query, now + delay);
 
-                self.store_value(query.clone(), fetched, was_notified)
+                let query = query.clone();
+                if !is_same {
+                    self.store_value(&query, fetched.value);
+                    FetchEvent::Changed {
+                        query,
+                        switches_user,
+                    }
+                } else if matches!(validity, Validity::Static(_)) && !was_notified {
+                    self.store_value(&query, fetched.value);
+                    FetchEvent::Polled {
+                        query,
+                        interval: delay,
+                    }
+                } else {
+                    FetchEvent::Unchanged
+                }
             }
             Err(problem) => {
                 entry.failures = entry.failures.saturating_add(1);
                 let failures = entry.failures;
-                entry.next_fetch_at = Some(Instant::now() + entry.backoff.next_delay());
+                let delay = entry.backoff.next_delay();
+                self.queue.set(&query, Instant::now() + delay);
                 FetchEvent::Failed(query.clone(), failures, problem)
             }
         };
@@ -330,79 +390,22 @@ impl<U: Upstream> Store<U> {
         event
     }
 
-    fn store_value(&mut self, query: Query, fetched: Fetched, was_notified: bool) -> FetchEvent {
-        // As in Vault Agent, each poll of a static secret renders its templates. That updates
-        // timestamps, and restores a file that was modified or deleted.
-        let always_renders = matches!(fetched.validity, Validity::Static(_)) && !was_notified;
-        let old = self.fetched_values.get(&query);
-        if !always_renders && old.is_some_and(|old| fetched.is_same_as(old)) {
-            return FetchEvent::Unchanged;
-        }
+    fn store_value(&mut self, query: &Query, value: Value) {
+        self.certificate_files.remove(query);
 
-        let switches_user = old.is_some_and(|old| fetched.switches_user(old));
-        self.certificate_files.remove(&query);
-        Arc::make_mut(&mut self.fetched_values).insert(query.clone(), fetched.value);
-        FetchEvent::Changed {
-            query,
-            switches_user,
-        }
-    }
-}
+        let lease = lease_or_accessor(&value);
+        let old = Arc::make_mut(&mut self.fetched_values).insert(query.clone(), value);
 
-/// Returns the delay until the next fetch, with jitter to spread out agents that started together.
-fn refresh_delay(validity: Validity, settings: &Settings) -> Duration {
-    let with_jitter = |time: Duration| time - jitter(time / 10);
-    let interval = with_jitter(settings.render_interval);
-    let before_expiry =
-        |ttl: Duration| with_jitter(ttl.min(TTL_MAX).mul_f64(settings.renewal_threshold));
-    let wait = match validity {
-        Validity::Static(ttl) => ttl.map_or(interval, |ttl| interval.min(before_expiry(ttl))),
-        Validity::Leased(ttl) => before_expiry(ttl),
-        Validity::Certificate(lifetime) => with_jitter(
-            lifetime
-                .until_renewal(settings.renewal_threshold)
-                .min(TTL_MAX),
-        ),
-        // Give the server time to complete the rotation.
-        Validity::UntilRotation(time) => interval.min(time.saturating_add(Duration::from_secs(1))),
-        Validity::File => Duration::from_millis(TEMPLATE_FILE_MS),
-    };
-    wait.max(Duration::from_secs(1))
-}
-
-/// Returns the backoff for failed secret reads and file writes.
-pub(super) fn backoff() -> Backoff {
-    backoff_between(
-        Duration::from_millis(TEMPLATE_RETRY_MS),
-        Duration::from_millis(TEMPLATE_RETRY_MS_MAX),
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn refresh_delay_depends_on_validity() {
-        let settings = Settings::default();
-        let seconds = |validity| refresh_delay(validity, &settings).as_secs_f64();
-        for _ in 0..50 {
-            let ttl = Duration::from_secs;
-            for validity in [
-                Validity::Static(None),
-                Validity::Static(Some(Duration::MAX)),
-                Validity::UntilRotation(ttl(86_400)),
-            ] {
-                assert!((270.0..=300.0).contains(&seconds(validity)), "{validity:?}");
+        if let Some(old_lease) = old.as_ref().and_then(lease_or_accessor)
+            && let Some(holders) = self.leases.get_mut(&old_lease)
+        {
+            holders.remove(query);
+            if holders.is_empty() {
+                self.leases.remove(&old_lease);
             }
-            assert!((81.0..=90.0).contains(&seconds(Validity::Static(Some(ttl(100))))));
-            let leased = seconds(Validity::Leased(Duration::from_secs(1_000)));
-            assert!((810.0..=900.0).contains(&leased), "{leased}");
         }
-        assert_eq!(
-            seconds(Validity::UntilRotation(Duration::from_secs(30))),
-            31.0
-        );
-        assert_eq!(seconds(Validity::Leased(Duration::ZERO)), 1.0);
+        if let Some(lease) = lease {
+            self.leases.entry(lease).or_default().insert(query.clone());
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of templates against a fake upstream: what is fetched, written and run, and when.
 
+mod many_secrets;
 mod static_roles;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use tokio::sync::{broadcast, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+pub(super) use self::many_secrets::PASSES;
 use super::config::Settings;
 use super::config_tests::parse_config;
 use super::language::Query;
@@ -27,6 +29,8 @@ use crate::testing::{passed_in_own_process, unreachable_client};
 #[derive(Clone, Default)]
 struct FakeUpstream {
     responses: Arc<Mutex<BTreeMap<String, Json>>>,
+    /// The time that requests for each path take.
+    delays: Arc<Mutex<BTreeMap<String, Duration>>>,
     /// The path of every request that found a response.
     hits: Arc<Mutex<Vec<String>>>,
     /// The path of every request that found nothing.
@@ -37,6 +41,11 @@ impl FakeUpstream {
     fn set(&self, path: &str, response: Json) {
         let path = format!("/v1/{path}");
         self.responses.lock().unwrap().insert(path, response);
+    }
+
+    fn delay(&self, path: &str, delay: Duration) {
+        let path = format!("/v1/{path}");
+        self.delays.lock().unwrap().insert(path, delay);
     }
 
     fn set_kv(&self, path: &str, value: &str) {
@@ -59,6 +68,11 @@ impl FakeUpstream {
 impl Upstream for FakeUpstream {
     async fn execute(&self, request: Request<Bytes>) -> Response<Bytes> {
         let path = request.uri().path();
+        let delay = self.delays.lock().unwrap().get(path).copied();
+        if let Some(delay) = delay {
+            tokio::time::sleep(delay).await;
+        }
+
         let found = self.responses.lock().unwrap().get(path).cloned();
         if found.is_some() {
             self.hits.lock().unwrap().push(path.to_owned());
