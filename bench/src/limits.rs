@@ -29,3 +29,5 @@ pub const PAYLOAD_BYTES: usize = 64;
 pub const BASELINE_DURATION: Duration = Duration::from_secs(3);
 /// The TTL of the tokens and leases that the benchmarks create.
 pub const HOUR: Duration = Duration::from_secs(3600);
+/// The least that one entry adds to a CRL.
+pub const CRL_ENTRY_BYTES_MIN: usize = 30;

@@ -3,8 +3,10 @@
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod agent;
+mod bulk;
 mod client;
 mod closed_loop;
+mod cpu_clock;
 mod creator;
 mod data_dir;
 mod etcd;
@@ -57,6 +59,8 @@ struct Arguments {
 enum Run {
     /// Compare Tenure with OpenBao, Vault and etcd
     Compare(runs::compare::Arguments),
+    /// Measure commands, templates, long lists, the Python SDK and RSA certificates
+    Interfaces(runs::interfaces::Arguments),
     /// Measure throughput, memory, disk, recovery and cleanup with a million tokens
     Growth(runs::growth::Arguments),
     /// Measure the pause in writes during restores of a million tokens
@@ -118,6 +122,7 @@ async fn run_benchmark(run: Run, dir: Option<PathBuf>) -> Outcome<()> {
     let dir = data_dir::choose(dir)?;
     match run {
         Run::Compare(arguments) => runs::compare::run(arguments, &dir).await,
+        Run::Interfaces(arguments) => runs::interfaces::run(arguments, &dir).await,
         Run::Growth(arguments) => runs::growth::run(arguments, &dir).await,
         Run::Restore(arguments) => runs::restore::run(arguments, &dir).await,
         Run::StateCheck(arguments) => runs::state_check::run(arguments, &dir).await,

@@ -39,6 +39,11 @@ impl Certificates {
             client: tls_config(&ca_pem)?,
         })
     }
+
+    /// Returns the path of the CA certificate.
+    pub fn ca_file(&self) -> PathBuf {
+        self.dir.join("ca.crt")
+    }
 }
 
 /// Writes the files, and returns the CA certificate.

@@ -1,4 +1,4 @@
-//! Starts a three-node cluster of Tenure, OpenBao or Vault, with the same configuration and the same
+//! Starts a cluster of Tenure, OpenBao or Vault, with the same configuration and the same
 //! HTTP requests.
 
 mod certificates;
@@ -23,7 +23,8 @@ pub use self::certificates::Certificates;
 use self::config::{AUDIT_LOG, NodeConfig};
 use crate::{http_client::HttpEndpoint, operation::TargetNode, request::string_at};
 
-const NODES: usize = 3;
+/// The size of a cluster, unless a benchmark chooses another.
+pub const NODES: usize = 3;
 /// Timeout for each startup step. An OpenBao node becomes a voter 10 to 15 seconds after it joins.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(90);
 /// Minimum time before resubmitting the share to a joining node. Two submissions in quick
@@ -141,9 +142,22 @@ impl Cluster {
         dir: &Path,
         certificates: Option<&Certificates>,
     ) -> Outcome<Self> {
+        Self::start_nodes(program, dir, NODES, certificates).await
+    }
+
+    /// Like [`Self::start`], with `count` voters.
+    ///
+    /// # Errors
+    /// Fails if the cluster does not start.
+    pub async fn start_nodes(
+        program: &Program,
+        dir: &Path,
+        count: usize,
+        certificates: Option<&Certificates>,
+    ) -> Outcome<Self> {
         let product = program.product;
         let mut nodes: Vec<Node> = Vec::new();
-        for number in 1..=NODES {
+        for number in 1..=count {
             let config = NodeConfig {
                 product,
                 number,

@@ -2,7 +2,6 @@
 //! secrets. It is in four groups (team, department, company and project), and has seven policies,
 //! two of them templated.
 
-mod bulk;
 mod client;
 mod dataset;
 mod policies;

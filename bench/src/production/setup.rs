@@ -7,7 +7,6 @@ use tenure_tests::{Random, server_cluster::Outcome};
 use tokio::time::sleep;
 
 use super::{
-    bulk::send_all,
     dataset::{
         DEPARTMENTS, Dataset, JWT_AUDIENCE, LARGE_SECRETS, PROJECTS, Secret, Service, TEAMS, USERS,
         user_login, user_password,
@@ -15,6 +14,7 @@ use super::{
     policies,
 };
 use crate::{
+    bulk::send_all,
     http_cluster::Cluster,
     request::{Request, string_at},
 };

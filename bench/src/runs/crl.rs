@@ -14,7 +14,7 @@ use tenure_tests::server_cluster::Outcome;
 use super::{format_millis, median, temp_dir};
 use crate::{
     http_client::{HttpClient, HttpEndpoint},
-    limits::FILL_CLIENTS,
+    limits::{CRL_ENTRY_BYTES_MIN, FILL_CLIENTS},
     operation::TargetNode,
     report::{Report, format_count},
     tenure::Tenure,
@@ -22,8 +22,6 @@ use crate::{
 
 /// The number of times that each operation is timed; the median is reported.
 const ROUNDS: usize = 5;
-/// The least that one entry adds to a CRL.
-const ENTRY_BYTES_MIN: usize = 30;
 
 /// Options of the CRL benchmark.
 #[derive(Debug, clap::Args)]
@@ -58,7 +56,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let fetch = median_time(async || client.get("pki/crl").await).await?;
 
     let size = client.get("pki/crl").await?.len();
-    if size < arguments.entries * ENTRY_BYTES_MIN {
+    if size < arguments.entries * CRL_ENTRY_BYTES_MIN {
         return Err(format!("the CRL has only {size} bytes"));
     }
 

@@ -7,6 +7,7 @@ pub mod expiry;
 pub mod failover;
 pub mod fleet;
 pub mod growth;
+pub mod interfaces;
 pub mod namespaces;
 pub mod ready;
 pub mod replicas;
@@ -59,5 +60,23 @@ async fn grant_leases(tenure: &mut Tenure, count: usize) -> Outcome<()> {
     while let Some(granted) = grants.next().await {
         granted.map_err(|error| format!("failed to grant a lease: {error}"))?;
     }
+    Ok(())
+}
+
+/// Prints a program's version, or that the program is missing.
+fn print_version(name: &str, program: Option<&Path>) -> Outcome<()> {
+    let Some(program) = program else {
+        let flag = name.to_lowercase();
+        println!("- {name}: NOT MEASURED. Install it, and pass its path with --{flag}.");
+        return Ok(());
+    };
+
+    let output = tenure_tests::command(program)
+        .arg("--version")
+        .output()
+        .map_err(|error| format!("failed to run {}: {error}", program.display()))?;
+    let version = String::from_utf8_lossy(&output.stdout);
+
+    println!("- {}", version.lines().next().unwrap_or(name));
     Ok(())
 }

@@ -57,20 +57,21 @@ pub struct Comparison {
 
 impl Comparison {
     /// Adds the table to the report, and then prints the failures and the rows that a peer wins.
-    /// `measure` takes a row and the index of a server.
+    /// `measure` takes a row and the index of a server. Returns each row's samples, by server.
     pub async fn run<R: Copy + Display>(
         &self,
         arguments: &Arguments,
         rows: &[R],
         report: &mut Report,
         mut measure: impl AsyncFnMut(R, usize) -> Outcome<Sample>,
-    ) -> Outcome<()> {
+    ) -> Outcome<Vec<Vec<Sample>>> {
         let mut columns = vec!["Workload"];
         columns.extend(&self.servers);
         columns.extend(self.ratios.iter().map(|ratio| ratio.heading()));
         report.start_table(self.name, &columns);
 
         let mut notes = Vec::new();
+        let mut results = Vec::new();
         for row in rows {
             let label = row.to_string();
             let samples = self.take_turns(arguments.rounds.get(), async |server| {
@@ -81,12 +82,13 @@ impl Comparison {
             report.check_target(&label, "no failures on Tenure", samples[0].failures == 0);
             report.add_row(&self.cells(&label, &samples));
             notes.extend(self.notes(&label, &samples));
+            results.push(samples);
         }
 
         if !notes.is_empty() {
             println!("\n{}", notes.join("\n"));
         }
-        Ok(())
+        Ok(results)
     }
 
     /// Measures each server once a round, and returns the medians. The order rotates, because a

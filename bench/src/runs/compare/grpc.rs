@@ -81,4 +81,5 @@ pub async fn run(arguments: &Arguments, dir: &Path, report: &mut Report) -> Outc
     table
         .run(arguments, &arguments.selected_rows(), report, measure)
         .await
+        .map(drop)
 }

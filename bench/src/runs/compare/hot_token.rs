@@ -38,6 +38,7 @@ pub async fn run(arguments: &Arguments, dir: &Path, report: &mut Report) -> Outc
     table
         .run(arguments, &arguments.selected_rows(), report, measure)
         .await
+        .map(drop)
 }
 
 /// Starts a cluster, and sets it up for the workloads.

@@ -14,12 +14,13 @@ use tenure_tests::server_cluster::{Outcome, tenure_binary};
 
 pub use self::arguments::Arguments;
 use self::arguments::Table;
+use super::print_version;
 use crate::report::Report;
 
 /// Measures the selected tables.
 ///
 /// # Errors
-/// Fails if a cluster does not start, or an operation fails on Tenure.
+/// Fails if a cluster does not start, an operation fails on Tenure, or a target is missed.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let tables = arguments.selected_tables()?;
 
@@ -48,22 +49,4 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     }
 
     report.finish(None)
-}
-
-/// Prints a server's version, or that the server is missing.
-fn print_version(name: &str, program: Option<&Path>) -> Outcome<()> {
-    let Some(program) = program else {
-        let flag = name.to_lowercase();
-        println!("- {name}: NOT MEASURED. Install it, and pass its path with --{flag}.");
-        return Ok(());
-    };
-
-    let output = tenure_tests::command(program)
-        .arg("--version")
-        .output()
-        .map_err(|error| format!("failed to run {}: {error}", program.display()))?;
-    let version = String::from_utf8_lossy(&output.stdout);
-
-    println!("- {}", version.lines().next().unwrap_or(name));
-    Ok(())
 }

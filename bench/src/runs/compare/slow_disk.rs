@@ -15,6 +15,7 @@ use crate::{
     etcd::Etcd,
     operation::{Operation, TargetNode},
     report::Report,
+    sample::Sample,
     slow_fsync::delay_every_fsync,
     tenure::Tenure,
     workload::Workload,
@@ -49,6 +50,16 @@ impl Row {
             Self::Standby8 => (8, TargetNode::Standby),
             Self::Active64 => (64, TargetNode::Active),
             Self::Standby64 => (64, TargetNode::Standby),
+        }
+    }
+
+    /// Returns the lowest ratio to etcd's rate that passes, if the row has a target.
+    fn target(self) -> Option<f64> {
+        match self {
+            Self::Active1 => Some(0.9),
+            Self::Active8 => Some(1.5),
+            Self::Active64 => Some(1.0),
+            Self::Standby1 | Self::Standby8 | Self::Standby64 => None,
         }
     }
 }
@@ -104,7 +115,21 @@ pub async fn run(arguments: &Arguments, dir: &Path, report: &mut Report) -> Outc
         servers,
         ratios: &[Ratio::Rate],
     };
-    table
-        .run(arguments, &arguments.selected_rows(), report, measure)
-        .await
+    let rows = arguments.selected_rows();
+    let results = table.run(arguments, &rows, report, measure).await?;
+
+    if etcd.is_some() {
+        for (row, samples) in rows.iter().zip(&results) {
+            check_target(*row, samples, report);
+        }
+    }
+    Ok(())
+}
+
+/// Checks Tenure's rate, which is the first sample, against etcd's, which is the last.
+fn check_target(row: Row, samples: &[Sample], report: &mut Report) {
+    if let (Some(ratio), [tenure, .., etcd]) = (row.target(), samples) {
+        let target = format!("at least {ratio}× etcd's rate");
+        report.check_target(&row.to_string(), &target, tenure.rate >= ratio * etcd.rate);
+    }
 }

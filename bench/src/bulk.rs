@@ -1,4 +1,4 @@
-//! Sends the setup's requests concurrently.
+//! Sends a setup's requests concurrently.
 
 use std::time::Duration;
 
