@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tenure_backends::{
     aws::{AwsCall, AwsLookup, AwsOperation, AwsOutcome},
     external_call::{Computation, ExternalCall, ExternalResult, HttpMode, KeyComputation, Output},
+    secrets::pki::key_pool_capacity,
 };
 use tokio::{task::spawn_blocking, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -105,6 +106,14 @@ async fn call_aws(
     let cache = Arc::clone(&state.keys.get().ok_or_else(Error::sealed)?.aws_lookups);
     let term = state.node.leadership().borrow().term;
     Ok(cache.get(key, term, deadline, send).await)
+}
+
+/// Returns the output of a computation if it is a key that the node has generated in advance.
+pub(crate) fn take_pooled_key(computation: Computation, input: &[u8], state: &State) -> Output {
+    let capacity = key_pool_capacity(computation, input)?;
+    let keys = state.keys.get()?;
+
+    keys.key_pool.take(computation, input, capacity)
 }
 
 /// Runs a computation on the blocking thread pool. `guard` is dropped when it finishes.

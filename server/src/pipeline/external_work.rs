@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     effects::{
-        calls::{self, compute_blocking, compute_with_keys},
+        calls::{self, compute_blocking, compute_with_keys, take_pooled_key},
         credentials::CredentialManager,
     },
     error::Error,
@@ -68,6 +68,11 @@ impl ExternalWork {
         context: &Context,
     ) -> Result<(), Error> {
         let result = match &call {
+            ExternalCall::Compute { computation, input }
+                if let Some(key) = take_pooled_key(*computation, input, state) =>
+            {
+                ExternalResult::Computed(Some(key))
+            }
             // A computation continues if the caller disconnects, so it keeps its worker.
             ExternalCall::Compute { computation, input } => {
                 let job = cpu_queues::job(computation.name, input.len(), results, context);

@@ -20,7 +20,7 @@ use tenure_core::{
 use tenure_raft::{fence::FenceKey, state::Change};
 use tokio::sync::Notify;
 
-use super::{aws_lookups::AwsLookupCache, rate_limits::RateLimitCache};
+use super::{aws_lookups::AwsLookupCache, key_pool::KeyPool, rate_limits::RateLimitCache};
 
 /// The keys and caches that exist only while a node is unsealed.
 pub struct Unsealed {
@@ -32,6 +32,8 @@ pub struct Unsealed {
     pub rates: RateLimitCache,
     /// Caches the IAM roles that AWS logins look up.
     pub(crate) aws_lookups: Arc<AwsLookupCache>,
+    /// Holds unused RSA keys for certificates.
+    pub(crate) key_pool: KeyPool,
     pub(crate) join: Arc<JoinKey>,
     pub(crate) seal_info: SealInfo,
 }
@@ -115,6 +117,7 @@ impl Unsealed {
             cache: Cache::default(),
             rates: RateLimitCache::default(),
             aws_lookups: Arc::default(),
+            key_pool: KeyPool::default(),
             join: Arc::new(JoinKey::derive(root)?),
             seal_info,
         })
@@ -143,6 +146,7 @@ impl Unsealed {
                 cache: Cache::default(),
                 rates: RateLimitCache::default(),
                 aws_lookups: Arc::default(),
+                key_pool: KeyPool::default(),
                 join: self.join.clone(),
                 seal_info,
             });

@@ -7,6 +7,7 @@ mod backoff;
 mod commit;
 mod contention;
 mod expiry_wait;
+mod key_pool;
 mod keys;
 mod mounts;
 mod observer;

@@ -1,8 +1,14 @@
 //! Issuing certificates on a cluster. The examples in docs/secrets/pki.md cover a single node.
 
-use serde_json::json;
+use std::{
+    collections::BTreeSet,
+    fs::{read, read_dir},
+};
 
-use crate::{http_client::Http, other_nodes_of, run, stable_cluster};
+use serde_json::json;
+use tenure_tests::server_cluster::{WAIT_TIMEOUT, wait_until};
+
+use crate::{http_client::Http, other_nodes_of, run, single_node, stable_cluster};
 
 #[test]
 fn standby_issues_unstored_certificates_itself() {
@@ -49,6 +55,39 @@ fn standby_issues_unstored_certificates_itself() {
         let (id, details) = (page.text("/data/keys/0")?, page.json()["data"]["key_info"].take());
         let is_only = details.as_object().is_some_and(|all| all.keys().eq([&id]));
         ensure!(is_only, "{}", page.body);
+        Ok(())
+    });
+}
+
+/// The pool fills only on an idle core, so this test does not wait for its keys.
+#[test]
+fn only_leaf_keys_start_the_rsa_key_pool() {
+    run(async |scenario| {
+        let mut cluster = single_node(scenario).await?;
+        let threads = format!("/proc/{}/task", cluster.node_mut(0)?.process()?.pid());
+        let pool_threads = || -> std::io::Result<usize> {
+            let names = read_dir(&threads)?.flatten().map(|task| read(task.path().join("comm")));
+            Ok(names.flatten().filter(|name| name == b"key-pool\n").count())
+        };
+
+        let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
+        http.write("sys/mounts/pki", json!({"type": "pki"})).await?;
+        http.write("pki/root/generate/internal", json!({"common_name": "root"})).await?;
+        http.write("pki/roles/web", json!({"ttl": "1h"})).await?;
+        ensure!(pool_threads()? == 0, "a CA's key started the pool");
+
+        let mut keys = BTreeSet::new();
+        for _ in 0..3 {
+            let issued = http.request("POST", "pki/issue/web", r#"{"common_name":"localhost"}"#);
+            let key = issued.await?.must_be(200)?.text("/data/private_key")?;
+            ensure!(keys.insert(key), "a key was issued twice");
+        }
+
+        wait_until("one thread fills the pool", WAIT_TIMEOUT, async || match pool_threads() {
+            Ok(1) => Ok(()),
+            other => Err(format!("{other:?}")),
+        })
+        .await?;
         Ok(())
     });
 }

@@ -182,7 +182,7 @@ fn issue(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (config, issuer) = load_issuer(request, &role)?;
     let mut leaf = Leaf::new(request, &role, Signer::new(request, &config, &issuer)?)?;
     let names = leaf.allowed_names(request, None)?;
-    let key = KeyPair::generate(request, leaf.key_to_generate(request)?)?;
+    let key = KeyPair::generate_leaf(request, leaf.key_to_generate(request)?)?;
     let (subject, extensions) = leaf.contents(&names, key.public_key()?)?;
     let options = SignatureOptions::new(role.signature_bits, role.use_pss)?;
     let template = leaf.template(request, (&subject, &key.public), extensions);

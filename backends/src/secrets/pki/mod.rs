@@ -30,6 +30,7 @@ mod validity;
 #[cfg(test)]
 mod tests;
 
+pub use self::private_key::key_pool_capacity;
 use crate::{
     backend::{Adapter, Availability, Backend, Endpoint, Migration, MountKind},
     join::joined,

@@ -1,5 +1,7 @@
 //! Private keys: generation, import, export and signing.
 
+use std::num::NonZero;
+
 use aws_lc_rs::{
     encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der},
     rand::SystemRandom,
@@ -24,6 +26,11 @@ use crate::{
 
 const GENERATE: Computation = Computation {
     name: "pki: generate a key",
+    run: generate,
+};
+/// Like [`GENERATE`], but the node may have run it in advance. See [`key_pool_capacity`].
+const GENERATE_LEAF: Computation = Computation {
+    name: "pki: generate a leaf key",
     run: generate,
 };
 const SIGN: KeyComputation = KeyComputation {
@@ -82,6 +89,16 @@ impl KeyPair {
         }
         let generated = request.remember(kind.name(), || generate(&generation_input(kind)));
         Self::decode(generated.ok_or(MALFORMED)?.as_slice()).map_err(|_| MALFORMED)
+    }
+
+    /// Like [`Self::generate`], but an RSA key may come from the node's key pool. Use it only for a
+    /// key that is returned to a client: a key that Tenure stores is not worth generating in advance.
+    pub fn generate_leaf(request: &Request<'_>, kind: KeyKind) -> Result<Self, RequestError> {
+        if !matches!(kind, KeyKind::Rsa(_)) {
+            return Self::generate(request, kind);
+        }
+
+        Self::decode(request.compute(GENERATE_LEAF, generation_input(kind))?).map_err(|_| MALFORMED)
     }
 
     /// Like [`Self::generate`], but always in the compute pool, so that a rehearsal skips it.
@@ -254,9 +271,30 @@ fn generation_input(kind: KeyKind) -> Zeroizing<Vec<u8>> {
     Vec::from_iter(index.and_then(|index| u8::try_from(index).ok())).into()
 }
 
+/// Reverses [`generation_input`].
+fn generated_kind(input: &[u8]) -> Option<KeyKind> {
+    GENERATED_KINDS.get(usize::from(*input.first()?)).copied()
+}
+
+/// Returns how many outputs of a computation a node may generate in advance, or `None` if it must
+/// run for each request. Larger keys get fewer slots, because they take much longer to generate.
+pub fn key_pool_capacity(computation: Computation, input: &[u8]) -> Option<NonZero<usize>> {
+    if computation != GENERATE_LEAF {
+        return None;
+    }
+
+    NonZero::new(match generated_kind(input)? {
+        KeyKind::Rsa(2048) => 32,
+        KeyKind::Rsa(3072) => 16,
+        KeyKind::Rsa(4096) => 8,
+        KeyKind::Rsa(8192) => 2,
+        _ => 0,
+    })
+}
+
 /// Generates the kind of key that has the given index in [`GENERATED_KINDS`].
 fn generate(index: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-    let pair = match *GENERATED_KINDS.get(usize::from(*index.first()?))? {
+    let pair = match generated_kind(index)? {
         KeyKind::Rsa(bits) => {
             let size = match bits {
                 2048 => rsa::KeySize::Rsa2048,

@@ -95,7 +95,7 @@ fn sign(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 fn issue(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let kind = keys::requested_kind(request, &KEY_TYPE)?;
     let draft = Draft::new(request, kind.into())?;
-    let pair = KeyPair::generate(request, kind)?;
+    let pair = KeyPair::generate_leaf(request, kind)?;
     let mut data = draft.sign(request, keys::public_data(&pair)?)?;
     data["private_key"] = json!(*keys::format_private(&pair).ok_or(NOT_ENCODED)?);
     data["private_key_type"] = json!(request.value_or_default::<String>(&KEY_TYPE)?);
