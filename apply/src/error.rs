@@ -10,10 +10,14 @@ pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 #[derive(Debug, Default)]
 pub struct Error {
     problems: Vec<String>,
+    /// The lines that follow the problems, however many of those there are.
+    notes: Vec<String>,
     /// The HTTP status, if the cluster rejected a request.
     pub(crate) status: Option<u16>,
     /// Whether the response with that status had an error message.
     pub(crate) has_server_message: bool,
+    /// Whether the response shows that the request changed nothing.
+    pub(crate) is_rejection: bool,
     pub(crate) is_transient: bool,
 }
 
@@ -56,6 +60,10 @@ impl Error {
         self.problems.extend(other.problems);
     }
 
+    pub(crate) fn add_note(&mut self, note: &str) {
+        self.notes.push(printable(note));
+    }
+
     /// Returns the value of `result`, or adds its problems to this error.
     pub(crate) fn collect<T>(&mut self, result: Result<T>) -> Option<T> {
         result.map_err(|error| self.add(error)).ok()
@@ -73,14 +81,20 @@ impl Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (shown, hidden) = self
-            .problems
-            .split_at(self.problems.len().min(PROBLEMS_SHOWN_MAX));
-        f.write_str(&shown.join("\n"))?;
-        match hidden.len() {
-            0 => Ok(()),
-            count => write!(f, "\nand {count} more"),
+        write_lines(f, &self.problems)?;
+        if !self.notes.is_empty() {
+            f.write_str("\n")?;
         }
+        write_lines(f, &self.notes)
+    }
+}
+
+fn write_lines(f: &mut fmt::Formatter<'_>, lines: &[String]) -> fmt::Result {
+    let (shown, hidden) = lines.split_at(lines.len().min(PROBLEMS_SHOWN_MAX));
+    f.write_str(&shown.join("\n"))?;
+    match hidden.len() {
+        0 => Ok(()),
+        count => write!(f, "\nand {count} more"),
     }
 }
 

@@ -14,6 +14,7 @@
 
 #![forbid(unsafe_code)]
 
+mod dispatch;
 mod error;
 mod limits;
 mod model;
@@ -21,6 +22,7 @@ mod planning;
 mod reading;
 mod writing;
 
+pub use dispatch::{Dispatcher, TaskVerdict};
 pub use error::Error;
 pub use model::audit_record::AuditTime;
 pub use planning::{
@@ -38,4 +40,4 @@ pub use reading::{
     config::Config,
     secrets::SecretSources,
 };
-pub use writing::write::apply;
+pub use writing::run::apply;

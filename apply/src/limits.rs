@@ -6,6 +6,10 @@ pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
 pub(crate) const SECRET_FILE_BYTES_MAX: u64 = 1 << 20;
 /// The number of reads that are in flight at once.
 pub(crate) const CONCURRENT_READS_MAX: usize = 16;
+/// The number of changes, or of requests of another bulk command, that are in flight at once.
+pub(crate) const CONCURRENT_TASKS_MAX: usize = 32;
+/// The number of attempts at a change that a rate limit rejects. The CLI retries each for 30 seconds.
+pub(crate) const RATE_LIMITED_ATTEMPTS_MAX: usize = 20;
 /// The number of namespaces that an access report reads at once.
 pub(crate) const CONCURRENT_NAMESPACES_MAX: usize = 4;
 /// The number of problems that an error prints.

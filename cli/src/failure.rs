@@ -2,7 +2,7 @@
 
 use tenure_client::{Error, ErrorKind, MfaRequirement};
 
-use crate::{console::Console, env::Env, hint, vault_phrase};
+use crate::{console::Console, env::Env, hint, interrupt, vault_phrase};
 
 /// Exit codes. Scripts rely on them.
 pub(crate) mod code {
@@ -130,6 +130,19 @@ impl Failure {
 
     pub(crate) fn is_no_value(&self) -> bool {
         self.is_no_value
+    }
+
+    /// Gives the failure the exit code of Ctrl-C, if that was pressed.
+    pub(crate) fn or_interrupted(self) -> Self {
+        if !interrupt::is_requested() {
+            return self;
+        }
+
+        Self {
+            code: code::INTERRUPTED,
+            vault_code: code::INTERRUPTED,
+            ..self
+        }
     }
 
     /// Sets the exit code under the name `vault`.

@@ -19,6 +19,7 @@ mod files;
 pub mod fuzz;
 mod help;
 mod hint;
+mod interrupt;
 mod namespace;
 mod non_interactive;
 mod output;

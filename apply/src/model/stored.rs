@@ -44,6 +44,16 @@ impl Stored {
         })
     }
 
+    /// Like [`Self::new`], but for an alias, `data` is the response of its owner.
+    pub fn from_holder(address: &Address, data: Value, names: &Names) -> Option<Self> {
+        let Some(owner) = address.owner() else {
+            return Self::new(address.clone(), data, names);
+        };
+
+        let mut aliases = Self::new(owner, data, names)?.aliases(names).into_iter();
+        aliases.find(|alias| alias.address.key() == address.key())
+    }
+
     /// Returns the aliases of an entity or a group.
     pub fn aliases(&self, names: &Names) -> Vec<Self> {
         let aliases = match self.address.kind() {

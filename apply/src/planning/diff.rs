@@ -3,7 +3,10 @@
 use serde_json::{Map, Value};
 use tenure_backends::fields::Field;
 
-use super::rehearse::{Rehearser, Target, rehearse_issuer};
+use super::{
+    rehearse::{Rehearser, Target, rehearse_issuer},
+    schedule::Placement,
+};
 use crate::{
     error::Result,
     model::{
@@ -38,6 +41,7 @@ pub(crate) struct Change {
     pub displaced: Option<Address>,
     /// Whether the caller gains access through this change, although it is written last.
     pub has_deferred_gain: bool,
+    pub placement: Placement,
 }
 
 impl Change {
@@ -54,6 +58,7 @@ impl Change {
             is_resent: false,
             displaced: None,
             has_deferred_gain: false,
+            placement: Placement::default(),
         }
     }
 
@@ -75,6 +80,7 @@ impl Change {
             is_resent: false,
             displaced: None,
             has_deferred_gain: false,
+            placement: Placement::default(),
         })
     }
 
@@ -184,6 +190,7 @@ impl Change {
             is_resent: resend,
             displaced: None,
             has_deferred_gain: false,
+            placement: Placement::default(),
         }))
     }
 

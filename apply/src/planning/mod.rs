@@ -13,6 +13,7 @@ mod namespaces;
 mod normalize;
 pub(crate) mod options;
 mod order;
+pub(crate) mod overlap;
 pub(crate) mod plan;
 pub(crate) mod prune;
 pub(crate) mod rehearse;

@@ -29,8 +29,8 @@ use crate::{
         stored::Stored,
     },
     reading::{
-        api::Api,
-        cluster::Cluster,
+        api::{Api, concurrently},
+        cluster::{BoxFuture, Cluster},
         config::Config,
         secrets::{self, SecretSources},
         snapshot::Snapshot,
@@ -51,6 +51,8 @@ pub struct Plan {
     pub(crate) snapshot: Snapshot,
     /// The mounts after the changes, including those that are deleted.
     pub(crate) mounts: Mounts,
+    /// The keys of the objects that the caller may depend on. `None` if its token cannot be looked up.
+    pub(crate) callers: Option<BTreeSet<String>>,
 }
 
 /// Compares the files with the cluster's selected namespace.
@@ -91,25 +93,8 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
     }
     plan.check_mfa_is_known(options);
 
-    for change in plan.changes.iter().filter(|change| change.object.is_none()) {
-        let (address, Some(stored)) = (&change.address, &change.before) else {
-            continue;
-        };
-
-        if !options.allows_deleting(address) && prune::holds_data(api, stored).await? {
-            let name = address.flag_name();
-            plan.obstacles.push(format!(
-                "deleting {address} destroys data; to allow that, add -delete={name}"
-            ));
-        }
-
-        let field = address.r#type.resource.deletion_field;
-        if let Some(field) = field.filter(|field| !stored.values.contains_key(field)) {
-            plan.obstacles.push(format!(
-                "{address} cannot be deleted until {field} = true is applied"
-            ));
-        }
-    }
+    let obstacles = deletion_obstacles(&plan.changes, api, options).await?;
+    plan.obstacles.extend(obstacles);
 
     if let Some(denial) = &plan.snapshot.role_id_denial {
         let written = plan
@@ -283,6 +268,7 @@ impl Plan {
             undeclared_count,
             snapshot,
             mounts,
+            callers: token.map(|_| &caller.own | &caller.possible),
         })
     }
 
@@ -341,6 +327,44 @@ impl Plan {
             }
         }
     }
+}
+
+/// Returns the reasons for which objects cannot be deleted with these options.
+async fn deletion_obstacles(
+    changes: &[Change],
+    api: Api<'_>,
+    options: &Options,
+) -> Result<Vec<String>> {
+    let deletions = changes.iter().filter(|change| change.object.is_none());
+    let deleted = Vec::from_iter(deletions.filter_map(|change| change.before.as_ref()));
+
+    let mut checks: Vec<BoxFuture<'_, _>> = Vec::new();
+    for stored in &deleted {
+        checks.push(Box::pin(async move {
+            Ok(!options.allows_deleting(&stored.address) && prune::holds_data(api, stored).await?)
+        }));
+    }
+    let results = concurrently(checks).await?;
+
+    let mut obstacles = Vec::new();
+    for (stored, destroys_data) in deleted.iter().zip(results) {
+        let address = &stored.address;
+        if destroys_data? {
+            let name = address.flag_name();
+            obstacles.push(format!(
+                "deleting {address} destroys data; to allow that, add -delete={name}"
+            ));
+        }
+
+        let field = address.r#type.resource.deletion_field;
+        if let Some(field) = field.filter(|field| !stored.values.contains_key(field)) {
+            obstacles.push(format!(
+                "{address} cannot be deleted until {field} = true is applied"
+            ));
+        }
+    }
+
+    Ok(obstacles)
 }
 
 /// Fails if the cluster reports a version at which it would not store every setting. The token need

@@ -28,8 +28,16 @@ use crate::{
 /// The steps that indexing one object of a state costs.
 const STEPS_PER_OBJECT: usize = 10;
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Phase {
+/// The reasons for a change's position in the order.
+#[derive(Default)]
+pub(crate) struct Placement {
+    pub phase: Phase,
+    /// The keys of the objects whose changes must precede this one.
+    pub needs: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
     /// The caller may need these for the other changes.
     CallersGains,
     /// A user is deleted before the entity or group that requires its second factor.
@@ -39,6 +47,7 @@ enum Phase {
     /// A second factor is required before anyone gains access.
     StricterMfa,
     /// Gains, and the writes that do not affect access.
+    #[default]
     Writes,
     /// An enforcement drops a target once the groups that replace it have their members.
     ShiftedMfa,
@@ -120,6 +129,14 @@ pub(crate) fn sort(
     let is_safe = is_safe.or((!search.rejected.is_empty()).then_some(false));
     if is_safe == Some(true) && search.found != steps {
         order = [search.found, others].concat();
+    }
+
+    for (index, (phase, needed)) in phases.into_iter().zip(&edges).enumerate() {
+        let needs = needed.iter().map(|other| changes[*other].address.key());
+        changes[index].placement = Placement {
+            phase,
+            needs: needs.collect(),
+        };
     }
 
     let mut unsorted: Vec<_> = std::mem::take(changes).into_iter().map(Some).collect();

@@ -25,6 +25,11 @@ pub trait Cluster: Sync {
 
     /// Receives the progress of a scan of all tokens, after each page.
     fn report_token_page(&self, _tokens: u64, _next_page_token: &str) {}
+
+    /// Returns whether the user has interrupted the command, so that no further write may start.
+    fn is_interrupted(&self) -> bool {
+        false
+    }
 }
 
 /// The same connection and token, with another namespace selected.
@@ -129,6 +134,8 @@ impl Request {
 pub struct Response {
     /// The status code.
     pub status: u16,
+    /// Whether a failed request may have been applied, if the server states that.
+    pub may_be_applied: Option<bool>,
     /// The whole body.
     pub body: Zeroizing<Vec<u8>>,
 }

@@ -186,15 +186,24 @@ impl Snapshot {
     pub async fn read_children(&mut self, api: Api<'_>) -> Result<()> {
         let listing = api.list(LIST_PATH).await?;
 
-        let mut found = Vec::new();
-        for key in Vec::from_iter(strings(&listing["keys"])) {
+        let mut reads: Vec<BoxFuture<'_, _>> = Vec::new();
+        for key in strings(&listing["keys"]) {
             let address = Address::namespace(key.trim_end_matches('/'));
-            // A large list has no details.
-            let data = match listing["key_info"].get(key) {
-                Some(data) => data.clone(),
-                None => api.get(&address.path()).await?,
-            };
+            let details = listing["key_info"].get(key);
 
+            reads.push(Box::pin(async move {
+                // A large list has no details.
+                let data = match details {
+                    Some(data) => data.clone(),
+                    None => api.get(&address.path()).await?,
+                };
+                Ok((address, data))
+            }));
+        }
+
+        let mut found = Vec::new();
+        for child in concurrently(reads).await? {
+            let (address, data) = child?;
             if data.is_null() || data["tainted"] == true {
                 self.skipped
                     .push(format!("{address}, which is being deleted"));

@@ -380,21 +380,11 @@ async fn fetch(api: Api<'_>, address: &Address, mounts: &Mounts) -> Result<Optio
     }
 }
 
-/// Reads one object.
-pub(crate) async fn read(
+/// Returns the data of an object's read response, or that of its owner if it is an alias.
+pub(crate) async fn fetch_holder(
     api: Api<'_>,
     address: &Address,
     mounts: &Mounts,
-    names: &Names,
-) -> Result<Option<Stored>> {
-    let holder = address.owner().unwrap_or_else(|| address.clone());
-    let data = fetch(api, &holder, mounts).await?;
-    let stored = data.and_then(|data| Stored::new(holder, data, names));
-    Ok(match address.owner() {
-        None => stored,
-        Some(_) => {
-            let mut aliases = stored.into_iter().flat_map(|owner| owner.aliases(names));
-            aliases.find(|alias| alias.address.key() == address.key())
-        }
-    })
+) -> Result<Option<Value>> {
+    fetch(api, address.owner().as_ref().unwrap_or(address), mounts).await
 }

@@ -1,4 +1,6 @@
 //! Applies a plan to a cluster.
 
+mod failure;
 mod new_issuer;
-pub(crate) mod write;
+pub(crate) mod run;
+mod write;

@@ -1,242 +1,111 @@
-//! Applies a plan, one ordinary request at a time. Every step leaves a state from which a new plan
-//! leads to the same result.
+//! Applies one change, after checking that its object still matches the plan.
 
-use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde_json::{Map, Value, json};
+use tenure_backends::MountKind;
 
 use super::new_issuer;
 use crate::{
-    error::{Error, Result, printable},
+    dispatch::Dispatcher,
+    error::{Error, Result},
     model::{
         address::join,
         issuer, mfa,
         names::Names,
-        namespace::label,
         schema::Kind,
-        stored::Stored,
+        stored::{self, Stored},
         system::{LOCKOUT, MOUNT_ATTRIBUTES},
         value::differs,
     },
     planning::{
-        access::Engine,
         diff::Change,
         options::Options,
         plan::Plan,
         prune,
-        rehearse::{Rehearser, Secrets, creation_writes, without_secrets},
+        rehearse::{Secrets, creation_writes},
     },
-    reading::{
-        api::Api,
-        cluster::{Cluster, Method},
-        role_ids::role_id,
-        snapshot::{self, Snapshot},
-    },
+    reading::{api::Api, cluster::Method, role_ids::role_id, snapshot},
 };
 
-/// Makes the changes of a plan, and reports each to `progress`. All secrets are resolved and
-/// validated before the first write.
-///
-/// # Errors
-/// Stops at the first request that fails, and at the first object that has changed since the plan.
-/// Earlier changes stay applied. The error reports any access that exists only in that state.
-pub async fn apply(
-    plan: &Plan,
-    cluster: &dyn Cluster,
-    options: &Options,
-    progress: &mut (dyn FnMut(&str) + Send),
-) -> Result<()> {
-    let api = Api(cluster);
-    check_namespace(&plan.snapshot, api).await?;
+/// The state that all changes of a run share.
+#[derive(Clone, Copy)]
+pub(super) struct Session<'a> {
+    pub api: Api<'a>,
+    pub plan: &'a Plan,
+    pub options: &'a Options,
+    /// The IDs, including those of the objects that the run has created.
+    pub names: &'a Mutex<Names>,
+    pub dispatcher: &'a Dispatcher<'a>,
+}
 
-    let all_secrets = prepare(plan, api, options).await?;
-    let mut writer = Writer {
-        api,
-        plan,
-        options,
-        names: plan.snapshot.names.clone(),
-        warnings: Vec::new(),
-    };
+/// The outcome of one attempt at a change.
+pub(super) struct Attempt {
+    /// `Ok(false)` if the run stopped before the change's first write.
+    pub result: Result<bool>,
+    /// Whether a write was sent that the server did not reject.
+    pub may_have_written: bool,
+    /// The server's warnings.
+    pub warnings: Vec<String>,
+}
 
-    let mut pending = VecDeque::from_iter(0..plan.changes.len());
-    let mut is_applied = vec![false; plan.changes.len()];
-    while let Some(index) = pending.pop_front() {
-        let change = &plan.changes[index];
-        let secrets = &all_secrets[index];
-        let address = &change.address;
+impl Session<'_> {
+    pub async fn attempt(self, change: &Change, secrets: &Secrets) -> Attempt {
+        let mut writer = Writer {
+            session: self,
+            may_have_written: false,
+            response: Value::Null,
+            warnings: Vec::new(),
+        };
 
         let result = writer.make(change, secrets).await;
-        if result.is_ok() {
-            progress(&printable(&format!("{}d {address}", change.action().1)));
-        }
-        for warning in writer.warnings.drain(..) {
-            progress(&printable(&format!(
-                "  warning: {address}: {}",
-                without_secrets(&warning, secrets)
-            )));
-        }
-
-        is_applied[index] = result.is_ok();
-        if let Err(error) = result {
-            // The caller may need what it gains through a change that was kept for last.
-            let gain = pending
-                .iter()
-                .position(|other| plan.changes[*other].has_deferred_gain);
-            if error.status == Some(403)
-                && !change.has_deferred_gain
-                && let Some(gain) = gain.and_then(|position| pending.remove(position))
-            {
-                pending.push_front(index);
-                pending.push_front(gain);
-                continue;
-            }
-
-            let mut error = error.map(|problem| locate(change, problem, secrets));
-            // Unless the server rejected it, the write may have been applied.
-            let is_rejected = matches!(error.status, Some(400..500));
-            error.add(interim_access(
-                plan,
-                is_applied,
-                (!is_rejected).then_some(index),
-            ));
-            return Err(error);
+        Attempt {
+            result,
+            may_have_written: writer.may_have_written,
+            warnings: writer.warnings,
         }
     }
 
-    Ok(())
+    fn names(&self) -> MutexGuard<'_, Names> {
+        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn read(self, change: &Change) -> Result<Option<Stored>> {
+        let address = &change.address;
+        let data = snapshot::fetch_holder(self.api, address, &self.plan.mounts).await?;
+        Ok(data.and_then(|data| Stored::from_holder(address, data, &self.names())))
+    }
 }
 
-/// Fails unless the selected namespace is the one that the plan read.
-async fn check_namespace(planned: &Snapshot, api: Api<'_>) -> Result<()> {
-    let path = &planned.namespace;
-    if path != api.namespace() {
-        return Err(Error::new(format!(
-            "the plan is for the namespace {}, but {} is selected",
-            label(path),
-            label(api.namespace())
-        )));
-    }
-
-    if !path.is_empty() && Snapshot::read_mounts(api).await?.incarnation() != planned.incarnation()
-    {
-        return Err(Error::transient(format!(
-            "the namespace {path} was replaced since the plan; plan again"
-        )));
-    }
-
-    Ok(())
-}
-
-/// Adds the object and its place in the files to the message of a failed change.
-fn locate(change: &Change, problem: &str, secrets: &Secrets) -> String {
-    let address = &change.address;
-    let Some(object) = &change.object else {
-        return format!("{address}: {problem}");
-    };
-    // The server's message follows the HTTP status.
-    let (request, message) = problem.split_at(problem.find("): ").map_or(0, |index| index + 3));
-    let location = object.location_of(object.field_named_in(message));
-    format!(
-        "{location}: {address}: {request}{}",
-        without_secrets(message, secrets)
-    )
-}
-
-/// Describes the access that only this state has, and that which it has if the change at
-/// `uncertain` was applied too.
-fn interim_access(plan: &Plan, is_applied: Vec<bool>, uncertain: Option<usize>) -> Error {
-    let engine = Engine::new(&plan.snapshot, &plan.changes);
-    let mut lines = Vec::new();
-    let with_uncertain = uncertain.map(|index| {
-        let mut state = is_applied.clone();
-        state[index] = true;
-        (state, "If that write was applied, then until")
-    });
-
-    for (state, start) in [(is_applied, "Until")].into_iter().chain(with_uncertain) {
-        if !state.contains(&true) || !state.contains(&false) {
-            continue;
-        }
-
-        let report = engine.excess(&state);
-        if !report.is_empty() {
-            lines.push(format!("{start} the rest is applied, there is access that neither the old nor the new configuration grants:"));
-            lines.extend(report.blocks().flatten());
-        }
-
-        let gap = report.gaps.first().map(|gap| {
-            format!("The check for access that exists only in this state is incomplete: {gap}")
-        });
-        lines.extend(gap.filter(|gap| !lines.contains(gap)));
-    }
-
-    let mut error = Error::default();
-    for line in lines {
-        error.add(Error::new(line));
-    }
-    error
-}
-
-/// Returns the secrets of each change, unless something would stop the plan midway.
-async fn prepare(plan: &Plan, api: Api<'_>, options: &Options) -> Result<Vec<Secrets>> {
-    let mut all = Vec::new();
-    let mut errors = Error::default();
-    for obstacle in &plan.obstacles {
-        errors.add(Error::new(obstacle));
-    }
-    errors.into_result()?;
-
-    let rehearser = Rehearser::new()?;
-    let mut errors = Error::default();
-    for change in &plan.changes {
-        let mut secrets = Secrets::new();
-        if let Some(object) = &change.object {
-            let references: Vec<_> = change.secrets().collect();
-            for (field, reference) in references {
-                match reference
-                    .resolve(&options.sources, api, &plan.snapshot.mounts)
-                    .await
-                {
-                    Ok(secret) => drop(secrets.insert(field.to_owned(), secret)),
-                    Err(error) if error.is_transient() => return Err(error),
-                    Err(error) => errors.add(object.error(&format!("{field}: {error}"))),
-                }
-            }
-            errors.collect(rehearser.check_secrets(object, &secrets));
-        }
-        all.push(secrets);
-    }
-
-    errors.into_result()?;
-    Ok(all)
-}
-
+/// Sends the requests of one change.
 struct Writer<'a> {
-    api: Api<'a>,
-    plan: &'a Plan,
-    options: &'a Options,
-    names: Names,
-    /// The server's warnings about the current change.
+    session: Session<'a>,
+    may_have_written: bool,
+    /// The data of the last response to [`Self::post`].
+    response: Value,
     warnings: Vec<String>,
 }
 
 impl Writer<'_> {
-    async fn read(&self, change: &Change) -> Result<Option<Stored>> {
-        snapshot::read(self.api, &change.address, &self.plan.mounts, &self.names).await
+    /// Records whether a write with this result may have been applied.
+    fn track<T>(&mut self, result: Result<T>) -> Result<T> {
+        self.may_have_written |= !result.as_ref().is_err_and(|error| error.is_rejection);
+        result
     }
 
     async fn post(&mut self, path: &str, body: Value) -> Result<()> {
-        self.api
-            .post(path, &body, &mut self.warnings)
-            .await
-            .map(drop)
+        let result = self.session.api.post(path, &body, &mut self.warnings).await;
+        self.response = self.track(result)?;
+        Ok(())
     }
 
-    async fn make(&mut self, change: &Change, secrets: &Secrets) -> Result<()> {
+    /// Returns false if the run stopped before the first write.
+    async fn make(&mut self, change: &Change, secrets: &Secrets) -> Result<bool> {
+        let session = self.session;
         let address = &change.address;
-        let current = self.read(change).await?;
+        let current = session.read(change).await?;
         if change.object.is_none() && current.is_none() {
-            return Ok(());
+            return Ok(true);
         }
         if let Some(difference) = difference(change, current.as_ref()) {
             return Err(Error::transient(format!(
@@ -249,16 +118,17 @@ impl Writer<'_> {
         }
 
         let mut body = change.body.clone();
-        self.names
+        session
+            .names()
             .insert_ids(address, &mut body)
             .map_err(Error::new)?;
 
         if let Some(role) = change
             .object
             .as_ref()
-            .and_then(|alias| alias.aliased_role(&self.plan.mounts))
+            .and_then(|alias| alias.aliased_role(&session.plan.mounts))
         {
-            let id = role_id(self.api, role.clone()).await?;
+            let id = role_id(session.api, role.clone()).await?;
             let id = id.ok_or_else(|| {
                 Error::transient(format!("{role} was deleted since the plan; plan again"))
             })?;
@@ -270,20 +140,33 @@ impl Writer<'_> {
                 .iter()
                 .map(|(field, secret)| (field.clone(), secret.as_str().into())),
         );
+
+        if session.dispatcher.is_stopping() {
+            return Ok(false);
+        }
         self.write(change, current.as_ref(), body).await?;
         self.require_stored()?;
 
-        let has_id = matches!(
-            address.kind(),
-            Kind::Mount(_) | Kind::Entity | Kind::Group | Kind::Issuer | Kind::MfaMethod
-        );
-        if current.is_none()
-            && has_id
-            && let Some(created) = self.read(change).await?
-        {
-            self.names.insert(address, &created.id);
+        if current.is_none() {
+            self.record_id(change).await?;
         }
+        Ok(true)
+    }
 
+    /// Records the accessor or ID of a new object, for the changes that refer to it.
+    async fn record_id(&self, change: &Change) -> Result<()> {
+        let address = &change.address;
+        let returned = match address.kind() {
+            Kind::Entity | Kind::Group => stored::id(address, &self.response),
+            Kind::Mount(MountKind::Auth) | Kind::Issuer | Kind::MfaMethod => "",
+            _ => return Ok(()),
+        };
+
+        if !returned.is_empty() {
+            self.session.names().insert(address, returned);
+        } else if let Some(created) = self.session.read(change).await? {
+            self.session.names().insert(address, &created.id);
+        }
         Ok(())
     }
 
@@ -325,7 +208,10 @@ impl Writer<'_> {
                 let id = match current {
                     Some(current) => current.id.clone(),
                     None => {
-                        new_issuer::create(self.api, address, &mut body, &mut self.warnings).await?
+                        let api = self.session.api;
+                        let created =
+                            new_issuer::create(api, address, &mut body, &mut self.warnings).await;
+                        self.track(created)?
                     }
                 };
 
@@ -350,6 +236,7 @@ impl Writer<'_> {
             }
             Kind::Secret
                 if self
+                    .session
                     .plan
                     .mounts
                     .0
@@ -403,19 +290,26 @@ impl Writer<'_> {
         }
     }
 
-    async fn delete(&mut self, stored: &Stored) -> Result<()> {
+    /// Returns false if the run stopped before the request.
+    async fn delete(&mut self, stored: &Stored) -> Result<bool> {
+        let Session { api, options, .. } = self.session;
         let address = &stored.address;
-        if !self.options.allows_deleting(address) && prune::holds_data(self.api, stored).await? {
+        if !options.allows_deleting(address) && prune::holds_data(api, stored).await? {
             return Err(Error::transient("received data since the plan; plan again"));
         }
+        if self.session.dispatcher.is_stopping() {
+            return Ok(false);
+        }
+
         let path = match address.kind() {
             Kind::EntityAlias | Kind::GroupAlias => alias_path(address.kind(), Some(&stored.id)),
             Kind::MfaMethod => join(mfa::METHODS_PATH, &stored.id),
             _ => address.path(),
         };
-        let reply = self.api.send(Method::Delete, &path, String::new()).await?;
+        let result = api.send(Method::Delete, &path, String::new()).await;
+        let reply = self.track(result)?;
         self.warnings.extend(reply.warnings);
-        Ok(())
+        Ok(true)
     }
 }
 

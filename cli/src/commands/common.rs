@@ -16,6 +16,7 @@ use crate::{
     duration,
     env::Env,
     failure::{Failure, code},
+    interrupt,
     output::{Format, OutputArgs, wrapped_report},
 };
 
@@ -141,7 +142,7 @@ where
         tokio::select! {
             // The signal handler must be installed before the command creates anything to clean up.
             biased;
-            Ok(()) = tokio::signal::ctrl_c() => Err(Failure::quiet(code::INTERRUPTED)),
+            Ok(()) = interrupt::wait() => Err(Failure::quiet(code::INTERRUPTED)),
             outcome = command => outcome,
         }
     });

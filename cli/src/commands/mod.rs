@@ -5,6 +5,7 @@ mod agent_inject;
 mod apply;
 mod audit;
 mod auth;
+mod bulk;
 mod common;
 mod completion;
 mod coverage;

@@ -74,6 +74,7 @@ impl Cluster for ThisNode<'_> {
                 .await?;
             Ok(Response {
                 status: response.status,
+                may_be_applied: None,
                 body: response.body,
             })
         })

@@ -64,7 +64,7 @@ async fn move_through_failovers(scenario: &Scenario) -> TestResult {
     Ok(())
 }
 
-/// Returns a secret's name in its directory. The command moves the secrets in the order of `index`.
+/// Returns a secret's name in its directory. The command starts the moves in the order of `index`.
 fn name(index: usize) -> String {
     format!("{:02}/{index:04}", index / 50)
 }

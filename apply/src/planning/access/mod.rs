@@ -17,6 +17,7 @@ mod engine;
 mod engines;
 mod exercised;
 mod existing;
+mod footprint;
 mod links;
 mod methods;
 mod mfa;
@@ -42,6 +43,7 @@ mod world;
 pub(crate) use self::{
     direction::{Direction, directions},
     engine::Engine,
+    footprint::{Footprint, footprints},
     mfa::{MfaStep, mfa_steps},
     principals::{Role, is_user},
     report::Report,

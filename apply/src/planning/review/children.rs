@@ -97,22 +97,26 @@ async fn list(api: Api<'_>, pattern: &str) -> Result<Vec<Child>> {
         strings(&listing["keys"]).filter(|name| local_pattern(pattern, name).is_some()),
     );
 
-    let mut children = Vec::new();
+    let mut reads: Vec<BoxFuture<'_, _>> = Vec::new();
     for name in names {
-        // The server omits the details from a very large list.
-        let details = match &listing["key_info"][name] {
-            Value::Null => read(api, name).await?,
-            details => details.clone(),
-        };
+        let listed = &listing["key_info"][name];
 
-        children.push(Child {
-            name: name.to_owned(),
-            id: details["id"].as_str().map(str::to_owned),
-            is_closing: details["tainted"] == true,
-        });
+        reads.push(Box::pin(async move {
+            // The server omits the details from a very large list.
+            let details = match listed {
+                Value::Null => read(api, name).await?,
+                details => details.clone(),
+            };
+
+            Ok(Child {
+                name: name.to_owned(),
+                id: details["id"].as_str().map(str::to_owned),
+                is_closing: details["tainted"] == true,
+            })
+        }));
     }
 
-    Ok(children)
+    concurrently(reads).await?.into_iter().collect()
 }
 
 /// Returns the details of a child, or `null` if the caller may not read them.

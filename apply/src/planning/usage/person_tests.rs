@@ -213,7 +213,11 @@ impl Cluster for LargeCluster {
         };
         let body = json!({ "data": data }).to_string().into_bytes().into();
 
-        Box::pin(std::future::ready(Ok(Response { status: 200, body })))
+        Box::pin(std::future::ready(Ok(Response {
+            status: 200,
+            may_be_applied: None,
+            body,
+        })))
     }
 }
 

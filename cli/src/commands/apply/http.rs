@@ -14,12 +14,15 @@ use crate::{
     connection::ConnectionArgs,
     env::Env,
     failure::Failure,
+    interrupt,
     progress::{Counter, Progress, Unit},
 };
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request is retried while the cluster is unavailable or limits the rate.
 const RETRY_WINDOW: Duration = Duration::from_secs(30);
+/// The header that states whether a failed request may have been applied: "no" or "maybe".
+const APPLIED_HEADER: &str = "x-tenure-applied";
 
 pub(super) struct HttpCluster {
     /// It has no namespace header, because a request can select its own.
@@ -102,13 +105,18 @@ impl HttpCluster {
 
             let response = sent.map(|response| Response {
                 status: response.status().as_u16(),
+                may_be_applied: response
+                    .headers()
+                    .get(APPLIED_HEADER)
+                    .map(|applied| applied != "no"),
                 body: response.into_body(),
             });
             (response.map_err(|error| error.problem), verdict)
         };
 
         let policy = RetryPolicy::within(delivery, u32::MAX, RETRY_WINDOW);
-        policy.run(attempt).await
+        let may_continue = || !interrupt::is_requested();
+        policy.only_while(&may_continue).run(attempt).await
     }
 }
 
@@ -124,5 +132,9 @@ impl Cluster for HttpCluster {
     fn report_token_page(&self, tokens: u64, next_page_token: &str) {
         self.scanned_tokens
             .add_page(tokens, scanned_share(next_page_token));
+    }
+
+    fn is_interrupted(&self) -> bool {
+        interrupt::is_requested()
     }
 }

@@ -18,7 +18,10 @@ pub(crate) use self::{
     export::{ExportArgs, export},
 };
 use super::common::Context;
-use crate::failure::{Failure, code};
+use crate::{
+    failure::{Failure, code},
+    interrupt::Deferral,
+};
 
 /// Help text of `plan`.
 pub(super) const PLAN_HELP: &str = "Exits 0 if nothing would change, 2 if something would, and 1 on \
@@ -178,9 +181,10 @@ pub(crate) async fn apply(args: ApplyArgs, context: &mut Context<'_>) -> Result<
         let console = &mut *context.console;
         // Output that cannot be written must not interrupt the changes.
         let mut progress = |line: &str| drop(console.line(line));
+        let _deferral = Deferral::start();
         tenure_apply::apply(&plan, &session.cluster, &options, &mut progress)
             .await
-            .map_err(failure)?;
+            .map_err(|error| failure(error).or_interrupted())?;
 
         let subject = match session.cluster.namespace() {
             "" => "cluster".to_owned(),

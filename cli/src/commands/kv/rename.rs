@@ -19,7 +19,7 @@ Both paths must be in the same kv version 2 mount. A move never overwrites a sec
 clients do not follow the new name.
 
 To move a directory, end both paths with a slash. The command checks every secret before it moves \
-the first, and then moves them one at a time. If it is interrupted, run it again. It moves only the \
+the first, and then moves several at a time. If it is interrupted, run it again. It moves only the \
 secrets that you can list, and adds them to any that the destination already has.";
 
 /// Flags of `tenure kv move`.

@@ -1,15 +1,15 @@
 //! The requests of `tenure kv move`: it lists a directory, checks each move, and then sends them.
 //!
 //! Each secret is under exactly one name at all times, and no new name lies in the source
-//! directory. The secrets that remain there are therefore the work that a second run has left.
-
-use std::time::Duration;
+//! directory. The secrets that remain there are therefore the work that a second run has left. For
+//! the same reason, no move depends on another, and they are sent concurrently.
 
 use serde_json::json;
-use tenure_client::{Code, Error, ErrorKind, proto};
+use tenure_client::{Applied, Code, Error, ErrorKind, proto};
 
 use super::{
     super::{
+        bulk::Bulk,
         common::new_request_id,
         list::{KEYS_MAX, PAGE_ROWS},
     },
@@ -17,13 +17,9 @@ use super::{
 };
 use crate::{
     failure::Failure,
+    interrupt::Deferral,
     progress::{Progress, Unit},
 };
-
-/// The time between two attempts of a request that a rate limit has rejected.
-const RATE_LIMIT_PAUSE: Duration = Duration::from_secs(1);
-/// The maximum number of such pauses for one request. They outlast an interval of one minute.
-const RATE_LIMIT_PAUSES_MAX: usize = 90;
 
 /// A secret's old and new name, relative to the mount.
 struct SecretMove {
@@ -36,6 +32,7 @@ pub(super) struct MovePlan {
     source: SecretLocation,
     is_directory: bool,
     moves: Vec<SecretMove>,
+    bulk: Bulk,
 }
 
 impl MovePlan {
@@ -47,6 +44,7 @@ impl MovePlan {
             }],
             source,
             is_directory: false,
+            bulk: Bulk::new(),
         }
     }
 
@@ -59,7 +57,8 @@ impl MovePlan {
         let old_prefix = prefix(&source.name);
         let new_prefix = prefix(destination);
 
-        let names = list_recursively(&source).await?;
+        let bulk = Bulk::new();
+        let names = list_recursively(&bulk, &source).await?;
         if names.is_empty() {
             return Err(Failure::not_found(format!(
                 "Error: found no secrets to move under {mount}/{old_prefix}"
@@ -83,6 +82,7 @@ impl MovePlan {
             source,
             is_directory: true,
             moves,
+            bulk,
         })
     }
 
@@ -97,17 +97,22 @@ impl MovePlan {
     pub(super) async fn check(&self) -> Result<(), Failure> {
         let progress = Progress::start("Checking secrets", Unit::Rows);
         let mut objections = Vec::new();
+        let mut failure = None;
 
-        for one in &self.moves {
-            match self.send(one, true).await {
-                Ok(()) => progress.counter().add(1),
-                Err(error) if self.is_directory && is_about_one_secret(&error) => {
-                    objections.push(format!("  {}: {error}", self.describe(one)));
-                }
-                Err(error) => return Err(self.failure("checking the move of", one, &error)),
+        self.send_all(true, |one, result| match result {
+            Ok(()) => progress.counter().add(1),
+            Err(error) if self.is_directory && is_about_one_secret(&error) => {
+                objections.push(format!("  {}: {error}", self.describe(one)));
             }
-        }
+            Err(error) => {
+                failure.get_or_insert_with(|| self.failure("checking the move of", one, &error));
+            }
+        })
+        .await;
 
+        if let Some(failure) = failure {
+            return Err(failure);
+        }
         if objections.is_empty() {
             return Ok(());
         }
@@ -119,49 +124,89 @@ impl MovePlan {
         )))
     }
 
-    /// Moves the secrets, and passes a line of progress to `report` after each. Stops at the first
-    /// failure.
+    /// Moves the secrets, and passes a line of progress to `report` for each, in order. After a
+    /// failure or Ctrl-C, it starts no further move, and waits for those in flight.
     pub(super) async fn execute(&self, mut report: impl FnMut(&str)) -> Result<(), Failure> {
         let total = self.moves.len();
-        let unfinished = |failure: Failure, moved: usize| {
+        let mut moved = 0;
+        let mut errors = Vec::new();
+
+        let deferral = Deferral::start();
+        self.send_all(false, |one, result| match result {
+            Ok(()) => {
+                moved += 1;
+                report(&format!("[{moved}/{total}] Moved {}", self.describe(one)));
+            }
+            Err(error) => errors.push((one, error)),
+        })
+        .await;
+        drop(deferral);
+
+        let result = match self.combined_failure(&errors) {
+            Some(failure) => Err(failure),
+            None if moved < total => Err(interrupted()),
+            None if self.is_directory => self.require_empty_source().await,
+            None => Ok(()),
+        };
+
+        result.map_err(|failure| {
+            let failure = failure.or_interrupted();
             if !self.is_directory {
                 return failure;
             }
             failure.with_note(&format!(
                 "Moved {moved} of {total} secrets. Run the command again to move any that remain."
             ))
-        };
+        })
+    }
 
-        for (moved, one) in self.moves.iter().enumerate() {
-            self.send(one, false)
-                .await
-                .map_err(|error| unfinished(self.failure("moving", one, &error), moved))?;
-
-            report(&format!(
-                "[{}/{total}] Moved {}",
-                moved + 1,
-                self.describe(one)
-            ));
+    /// Explains the first error, and lists the outcomes of the others.
+    fn combined_failure(&self, errors: &[(&SecretMove, Error)]) -> Option<Failure> {
+        let (first, error) = errors.first()?;
+        let failure = self.failure("moving", first, error);
+        if !self.is_directory {
+            return Some(failure);
         }
 
-        if self.is_directory {
-            let emptied = self.require_empty_source().await;
-            emptied.map_err(|failure| unfinished(failure, total))?;
-        }
-        Ok(())
+        let lines = errors.iter().map(|(one, error)| {
+            let outcome = match error.applied() {
+                Applied::No => "Did not move",
+                _ => "May have moved",
+            };
+            format!("{outcome} {}: {error}", self.describe(one))
+        });
+        Some(failure.with_note(&Vec::from_iter(lines).join("\n")))
     }
 
     /// Fails if a client has written under the old directory since it was listed.
     async fn require_empty_source(&self) -> Result<(), Failure> {
         let SecretLocation { mount, name, .. } = &self.source;
 
-        match list_recursively(&self.source).await?.first() {
+        match list_recursively(&self.bulk, &self.source).await?.first() {
             None => Ok(()),
             Some(written) => Err(Failure::rejected(format!(
                 "Error: {mount}/{name}/{written} was written during the move. A client may still \
                  use the old paths. If that secret was already moved, write its new value to the new \
                  path, and remove it with `tenure kv metadata delete`."
             ))),
+        }
+    }
+
+    /// Sends the moves, and passes each result to `report`, in order.
+    async fn send_all<'a>(
+        &'a self,
+        is_dry_run: bool,
+        mut report: impl FnMut(&'a SecretMove, Result<(), Error>),
+    ) {
+        let send = async |one: &SecretMove| self.send(one, is_dry_run).await;
+
+        match &self.moves[..] {
+            // One secret does not wait for a rate limit.
+            [one] if !self.is_directory => report(one, send(one).await),
+            moves => {
+                let is_tolerated = |error: &Error| is_dry_run && is_about_one_secret(error);
+                self.bulk.send(moves, send, is_tolerated, report).await;
+            }
         }
     }
 
@@ -178,13 +223,7 @@ impl MovePlan {
             data: body.to_string().into_bytes(),
             request_id: new_request_id(),
         };
-        let write = || self.source.client.write(request.clone());
-
-        if self.is_directory {
-            wait_for_rate_limit(write).await.map(drop)
-        } else {
-            write().await.map(drop)
-        }
+        self.source.client.write(request).await.map(drop)
     }
 
     fn describe(&self, one: &SecretMove) -> String {
@@ -225,37 +264,58 @@ fn prefix(directory: &str) -> String {
 
 /// Returns the sorted names of all secrets under a directory, relative to it. It lists each level,
 /// because few policies grant `scan`.
-async fn list_recursively(directory: &SecretLocation) -> Result<Vec<String>, Failure> {
+async fn list_recursively(bulk: &Bulk, directory: &SecretLocation) -> Result<Vec<String>, Failure> {
     let progress = Progress::start("Listing secrets", Unit::Rows);
     let client = directory.client.without_wrapping();
+    let path = |subdirectory: &str| format!("{}/{subdirectory}", directory.path("metadata"));
+    let is_absent = |error: &Error| error.reason() == Some("SECRET_NOT_FOUND");
+
     let mut names = Vec::new();
-    let mut pages = vec![(String::new(), String::new())];
+    let mut next_pages = vec![(String::new(), String::new())];
+    while !next_pages.is_empty() {
+        let pages = std::mem::take(&mut next_pages);
+        let mut unanswered = pages.len();
+        let mut failure = None;
 
-    while let Some((subdirectory, page_token)) = pages.pop() {
-        let path = format!("{}/{subdirectory}", directory.path("metadata"));
-        let page = match wait_for_rate_limit(|| client.list(&path, PAGE_ROWS, &page_token)).await {
-            Err(error) if error.reason() == Some("SECRET_NOT_FOUND") => continue,
-            page => page.map_err(|error| Failure::call(&format!("listing {path}"), &error))?,
+        let list = async |(subdirectory, page_token): &(String, String)| {
+            client
+                .list(&path(subdirectory), PAGE_ROWS, page_token)
+                .await
         };
+        bulk.send(&pages, list, is_absent, |(subdirectory, _), result| {
+            unanswered -= 1;
+            let page = match result {
+                Ok(page) => page,
+                Err(error) if is_absent(&error) => return,
+                Err(error) => {
+                    let action = format!("listing {}", path(subdirectory));
+                    failure.get_or_insert_with(|| Failure::call(&action, &error));
+                    return;
+                }
+            };
 
-        for key in page.keys {
-            let name = format!("{subdirectory}{key}");
-            if name.ends_with('/') {
-                pages.push((name, String::new()));
-            } else {
-                names.push(name);
-                progress.counter().add(1);
+            for key in page.keys {
+                let name = format!("{subdirectory}{key}");
+                if name.ends_with('/') {
+                    next_pages.push((name, String::new()));
+                } else {
+                    names.push(name);
+                    progress.counter().add(1);
+                }
             }
-        }
-        if !page.next_page_token.is_empty() {
-            pages.push((subdirectory, page.next_page_token));
-        }
+            if !page.next_page_token.is_empty() {
+                next_pages.push((subdirectory.clone(), page.next_page_token));
+            }
 
-        if names.len() + pages.len() > KEYS_MAX {
-            return Err(Failure::local(format!(
-                "Error: the directory has more than {KEYS_MAX} secrets; move its subdirectories \
-                 separately"
-            )));
+            if names.len() + next_pages.len() + unanswered > KEYS_MAX {
+                bulk.stop();
+                failure.get_or_insert_with(too_many_secrets);
+            }
+        })
+        .await;
+
+        if let Some(failure) = failure.or_else(|| (unanswered > 0).then(interrupted)) {
+            return Err(failure);
         }
     }
 
@@ -263,20 +323,12 @@ async fn list_recursively(directory: &SecretLocation) -> Result<Vec<String>, Fai
     Ok(names)
 }
 
-/// Repeats a request while a rate limit rejects it. Every run checks the whole directory first, so
-/// a run that stopped at the limit would never get further than the one before.
-async fn wait_for_rate_limit<T, F>(request: impl Fn() -> F) -> Result<T, Error>
-where
-    F: Future<Output = Result<T, Error>>,
-{
-    for _ in 0..RATE_LIMIT_PAUSES_MAX {
-        match request().await {
-            Err(error) if error.reason() == Some("RATE_LIMITED") => {
-                tokio::time::sleep(RATE_LIMIT_PAUSE).await;
-            }
-            result => return result,
-        }
-    }
+fn too_many_secrets() -> Failure {
+    Failure::local(format!(
+        "Error: the directory has more than {KEYS_MAX} secrets; move its subdirectories separately"
+    ))
+}
 
-    request().await
+fn interrupted() -> Failure {
+    Failure::local("Error: the move was interrupted")
 }

@@ -160,6 +160,31 @@ fn a_directory_waits_for_a_rate_limit_and_reports_a_late_write() {
 }
 
 #[test]
+fn ctrl_c_reports_every_move_in_flight() {
+    let server = server_with("team/a team/b team/c");
+    // The limit admits the three checks, and one of the three moves.
+    server.run("tenure quota rate-limit write slow -path=secret/move -rate=4 -interval=1h");
+
+    let output = server.run_with_jobs(
+        "tenure kv move secret/team/ secret/crew/ >output 2>&1 &
+         wait_for tenure kv list secret/crew
+         kill -INT $!
+         wait $! || echo \"exit $?\"
+         cat output",
+    );
+
+    for (text, count) in [
+        ("exit 130", 1),
+        ("[1/3] Moved secret/team/", 1),
+        ("Did not move secret/team/", 2),
+        ("Moved 1 of 3 secrets", 1),
+    ] {
+        assert_eq!(output.matches(text).count(), count, "{text}\n{output}");
+    }
+    assert_eq!(names(&server).matches("crew/").count(), 1);
+}
+
+#[test]
 fn access_reports_follow_a_move() {
     let server = server_with("old");
     let policy = server.run("tenure kv move -output-policy secret/old secret/new");

@@ -29,6 +29,7 @@ pub(super) fn send(server: &DevServer, request: &Request) -> Response {
     stream.read_to_string(&mut response).unwrap();
     Response {
         status: response[9..12].parse().unwrap(),
+        may_be_applied: None,
         body: response
             .split_once("\r\n\r\n")
             .unwrap()
@@ -107,7 +108,10 @@ async fn apply_converges_after_a_crash_at_every_step() {
         let crashes = Crashes::default();
         while let Err(error) = run(&server, &options(&server), Some(&crashes), "").await {
             assert!(
-                error.to_string().ends_with("crashed") && error.is_transient(),
+                error
+                    .to_string()
+                    .contains(": crashed\nThe outcome is unknown")
+                    && error.is_transient(),
                 "{error}"
             );
         }

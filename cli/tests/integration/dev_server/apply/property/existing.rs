@@ -15,6 +15,7 @@ impl Cluster for WithoutTokens<'_> {
         }
         Box::pin(std::future::ready(Ok(Response {
             status: 403,
+            may_be_applied: None,
             body: Vec::new().into(),
         })))
     }
