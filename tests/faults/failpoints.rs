@@ -8,17 +8,17 @@ use tenure_tests::{Cluster, ClusterOptions, Load, Random, Scenario, eventually, 
 
 const RAFT_NODE_BINARY: &str = env!("CARGO_BIN_EXE_raft_node");
 
-/// Failpoints that every write passes. The marker is the file that records the last durable log
-/// index.
+/// Failpoints that every write passes.
 const WRITE_FAILPOINTS: &[&str] = &[
     "append::before_sync",
     "append::after_sync",
-    "marker::before_sync",
+    "tail::before_sync",
     "apply::before",
     "apply::after",
 ];
-/// Failpoints that building a snapshot passes.
+/// Failpoints that building a snapshot passes. Its purge is a checkpoint, which writes the marker.
 const SNAPSHOT_FAILPOINTS: &[&str] = &[
+    "marker::before_sync",
     "snapshot::build",
     "flush::before",
     "flush::after",

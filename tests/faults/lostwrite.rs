@@ -1,12 +1,14 @@
 //! Tests `lostwrite.c`, the preloaded library with which all power loss tests keep a mirror of the
 //! synced data. Only synced data must survive.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use tenure_tests::lostwrite::{Disk, cut_power, preload};
+use tenure_raft::log::tail;
+use tenure_tests::lostwrite::{Disk, SECTOR_BYTES, cut_power, preload};
 use tenure_tests::{Random, Scenario};
 
 /// Runs the test function `step` in a child process with the library preloaded.
@@ -186,6 +188,32 @@ fn a_file_survives_as_it_was_last_synced() {
         fs::read(root.join("file")).unwrap() == expected,
         "the file differs from its last synced content"
     );
+}
+
+#[test]
+fn each_unsynced_sector_of_each_tail_is_kept_or_reverted_independently() {
+    let scenario = Scenario::new("each_unsynced_sector_of_each_tail_is_kept_or_reverted");
+    let (root, mirror) = (scenario.dir().join("root"), scenario.dir().join("mirror"));
+    let mut random = Random::new(1);
+    let mut outcomes = BTreeSet::new();
+
+    // Two sectors in each of two files have 16 outcomes.
+    for _ in 0..2_000 {
+        for (dir, byte) in [(&mirror, 1), (&root, 2)] {
+            fs::create_dir_all(dir).unwrap();
+            for name in tail::FILES {
+                fs::write(dir.join(name), [byte; 2 * SECTOR_BYTES]).unwrap();
+            }
+        }
+
+        cut_power(&root, &mirror, Some(&mut random)).unwrap();
+        outcomes.insert(tail::FILES.map(|name| fs::read(root.join(name)).unwrap()));
+        if outcomes.len() == 16 {
+            return;
+        }
+    }
+
+    panic!("only {} outcomes occurred", outcomes.len());
 }
 
 /// As a control, ignoring a sync must lose the file.

@@ -2,14 +2,16 @@
 
 use std::fs;
 
-use tenure_raft::log::marker::Marker;
-use tenure_tests::cluster::WAIT_TIMEOUT;
-use tenure_tests::lostwrite::Disk;
+use tenure_raft::log::{marker::Marker, tail};
+use tenure_tests::cluster::{Node, WAIT_TIMEOUT};
+use tenure_tests::lostwrite::{Disk, MARKER, damage_tail};
 use tenure_tests::process::copy_dir;
 use tenure_tests::verdict::INCONCLUSIVE;
-use tenure_tests::{Cluster, ClusterOptions, Load, Scenario, eventually, scale};
+use tenure_tests::{Cluster, ClusterOptions, Load, Random, Scenario, eventually, scale};
 
 const RAFT_NODE_BINARY: &str = env!("CARGO_BIN_EXE_raft_node");
+/// The number of power cuts before the cluster version is raised, and the nodes create their tails.
+const UNRAISED_ROUNDS: usize = 2;
 
 fn options(nodes: usize) -> ClusterOptions {
     // Syncs are slow enough that power is sometimes lost during one.
@@ -39,33 +41,72 @@ fn set_slow_log(cluster: &mut Cluster, is_slow: bool) {
     }
 }
 
-/// Fails unless a majority of the markers cover every acknowledged write. A node would not notice the
-/// loss of an entry that its marker lacks.
-fn check_markers(cluster: &Cluster, load: &Load) -> Result<(), String> {
-    let acknowledged = load.acked_index();
-    let marks = cluster.nodes.iter().map(|node| {
-        let mark = Marker::read(&node.data.join("marker")).unwrap();
+/// Returns the last index that a node's marker covers with either tail alone.
+fn covered_index(node: &Node) -> u64 {
+    let [first, second] = tail::FILES.map(|file| {
+        let mark = tail::read_mark(&node.data, file).unwrap();
         mark.last.map_or(0, |last| last.index())
     });
-    let marks: Vec<u64> = marks.collect();
+
+    first.min(second)
+}
+
+/// Fails unless each tail alone, with its marker, covers every acknowledged write on a majority of the
+/// nodes. A node would otherwise not notice the loss of an entry.
+fn check_markers(cluster: &Cluster, load: &Load) -> Result<(), String> {
+    let acknowledged = load.acked_index();
+    let marks: Vec<u64> = cluster.nodes.iter().map(covered_index).collect();
 
     let covering = marks.iter().filter(|mark| **mark >= acknowledged).count();
     if covering <= marks.len() / 2 {
         return Err(format!(
-            "index {acknowledged} was acknowledged, but the markers end at {marks:?}"
+            "index {acknowledged} was acknowledged, but the markers and tails end at {marks:?}"
         ));
     }
 
     Ok(())
 }
 
+/// Starts all nodes, and cuts the power again when each first writes its marker. That completes the
+/// replay of the tails, if they have any new entries.
+fn cut_power_during_start(cluster: &mut Cluster, random: &mut Random) {
+    for index in 0..cluster.nodes.len() {
+        let environment = &mut cluster.nodes[index].environment;
+        environment.insert("FAILPOINTS".into(), "marker::before_sync=panic".into());
+        cluster.spawn(index);
+        cluster.nodes[index].environment.clear();
+    }
+
+    // The last node may have nobody left to elect.
+    eventually("a majority crashes", WAIT_TIMEOUT, || {
+        let nodes = cluster.nodes.iter_mut();
+        let running = nodes
+            .map(Node::is_running)
+            .filter(|is_running| *is_running)
+            .count();
+        (running <= cluster.nodes.len() / 2)
+            .then_some(())
+            .ok_or(running)
+    });
+    cluster.cut_power(Some(random));
+}
+
 fn run_power_cuts(name: &str, nodes: usize, rounds: usize) {
     let scenario = Scenario::new(name);
     let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, options(nodes));
+    let options = ClusterOptions {
+        // The log is then purged, and a node that has lost power may need a snapshot.
+        trailing_entries: 40,
+        is_raised: false,
+        ..options(nodes)
+    };
+    let mut cluster = Cluster::start(&scenario, options);
     let mut lost_bytes = 0;
     let mut load = Load::start(&cluster.control_addresses(), 8, "power", &mut random);
     for round in 0..rounds {
+        if round == UNRAISED_ROUNDS {
+            cluster.raise_version();
+        }
         load.wait_acked(random.between(1, 300), WAIT_TIMEOUT);
         if round % 3 == 2 {
             // Also lose power during a snapshot.
@@ -77,6 +118,23 @@ fn run_power_cuts(name: &str, nodes: usize, rounds: usize) {
         let lost = cluster.cut_power((round % 2 == 1).then_some(&mut torn));
         lost_bytes += lost.bytes;
         check_markers(&cluster, &load).unwrap();
+
+        for node in &cluster.nodes {
+            let has_tails = tail::FILES.iter().all(|file| node.data.join(file).exists());
+            assert!(
+                round >= UNRAISED_ROUNDS || !has_tails,
+                "{} has tails",
+                node.name
+            );
+
+            if has_tails && random.below(2) == 0 {
+                let damage = damage_tail(&node.data, &node.mirror, &mut random).unwrap();
+                scenario.log(format!("{}: {damage}", node.name));
+            }
+        }
+        if round % 4 == 3 {
+            cut_power_during_start(&mut cluster, &mut torn);
+        }
 
         set_slow_log(&mut cluster, round % 4 < 2);
         cluster.restart_all();
@@ -119,14 +177,18 @@ fn power_cut_of_all_nodes() {
 }
 
 /// A crash between the two fsyncs leaves entries that the marker lacks, and Raft acknowledges them
-/// after the restart without appending them again.
+/// after the restart without appending them again. The cluster has no tails that could cover them.
 #[test]
 #[ignore = "system: elections"]
 fn a_start_raises_the_marker_to_the_end_of_the_log() {
     let scenario = Scenario::new("a_start_raises_the_marker_to_the_end_of_the_log");
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
-    let path = cluster.nodes[0].data.join("marker");
-    let saved = scenario.dir().join("marker");
+    let options = ClusterOptions {
+        is_raised: false,
+        ..ClusterOptions::new(RAFT_NODE_BINARY, 3)
+    };
+    let mut cluster = Cluster::start(&scenario, options);
+    let path = cluster.nodes[0].data.join(MARKER);
+    let saved = scenario.dir().join(MARKER);
     fs::copy(&path, &saved).unwrap();
     let earlier = Marker::read(&saved).unwrap().last;
 
@@ -146,8 +208,59 @@ fn a_start_raises_the_marker_to_the_end_of_the_log() {
     assert!(Marker::read(&path).unwrap().last >= last);
 }
 
-/// As a control, syncs of the log, of the state and of the marker (a file that records the last
-/// durable log index) are ignored. The check must detect the lost writes.
+/// The power fails in a checkpoint, after the log's fsync. The disk then damages an entry that the
+/// marker does not cover.
+#[test]
+#[ignore = "system: elections"]
+fn a_damaged_entry_above_the_marker_is_healed_from_the_tails() {
+    const VALUE: &str = "only-the-tails-have-an-intact-copy";
+
+    let scenario = Scenario::new("a_damaged_entry_above_the_marker_is_healed_from_the_tails");
+    let mut cluster = Cluster::start(&scenario, options(1));
+
+    // The first appends may create the tails, or be checkpoints.
+    let node = &cluster.nodes[0];
+    node.call("entries 3").unwrap();
+    node.call(&format!("put key {VALUE}")).unwrap();
+
+    // This entry is too large for the tails.
+    node.call("arm marker::before_sync panic").unwrap();
+    node.call("fill 1 400000")
+        .expect_err("the node did not crash");
+    cluster.cut_power(None);
+
+    let node = &cluster.nodes[0];
+    let mut damaged_files = 0;
+    for entry in fs::read_dir(node.data.join("log")).unwrap() {
+        let name = entry.unwrap().file_name();
+        let mut content = fs::read(node.data.join("log").join(&name)).unwrap();
+        let mut windows = content.windows(VALUE.len());
+
+        if let Some(offset) = windows.position(|bytes| bytes == VALUE.as_bytes()) {
+            content[offset] ^= 1;
+            for dir in [&node.data, &node.mirror] {
+                fs::write(dir.join("log").join(&name), &content).unwrap();
+            }
+            damaged_files += 1;
+        }
+    }
+    assert_eq!(damaged_files, 1);
+
+    // The second start has only the log, because the first one has zeroed the tails.
+    for _ in 0..2 {
+        cluster.restart(0);
+        cluster.wait_active();
+        let found = eventually("a read", WAIT_TIMEOUT, || {
+            cluster.nodes[0].call("getri key")
+        });
+        assert!(found.ends_with(VALUE), "{found}");
+
+        cluster.cut_power(None);
+    }
+}
+
+/// As a control, syncs of the log, its tails, its marker (a file that records the last checkpoint) and
+/// the state are ignored. The check must detect the lost writes.
 #[test]
 #[ignore = "system: elections"]
 fn ignored_syncs_are_detected() {
@@ -156,7 +269,7 @@ fn ignored_syncs_are_detected() {
     let mut cluster = Cluster::start(&scenario, options(3));
     // The cluster's setup is on disk, but later writes will not be.
     cluster.cut_power(None);
-    ignore_syncs(&mut cluster, &["log/", "marker", "state/"]);
+    ignore_syncs(&mut cluster, &["log/", "tail-", MARKER, "state/"]);
     cluster.restart_all();
     let load = Load::start(
         &cluster.control_addresses(),
@@ -179,8 +292,8 @@ fn ignored_syncs_are_detected() {
     scenario.log(format!("found: {found}"));
 }
 
-/// Syncs of the log are ignored, but not those of the marker file. The node detects that its log
-/// ends before the index in the marker, and refuses to start.
+/// Syncs of the log are ignored, but not those of the marker or the tails. The first append after a
+/// start is a checkpoint, so the log ends before the index in the marker, and the node refuses to start.
 #[test]
 #[ignore = "system: elections"]
 fn lost_log_syncs_prevent_startup() {
@@ -204,7 +317,7 @@ fn lost_log_syncs_prevent_startup() {
 }
 
 /// A node also refuses to start if its log was replaced with an older copy, as when a disk is
-/// restored from a backup.
+/// restored from a backup. The tails cannot heal that, because the restart between is a checkpoint.
 #[test]
 #[ignore = "system: elections"]
 fn older_log_prevents_startup() {

@@ -36,6 +36,8 @@ pub struct ClusterOptions {
     pub trailing_entries: u64,
     /// If set, nodes run on the `lostwrite` library with this simulated disk.
     pub disk: Option<Disk>,
+    /// Whether the cluster is raised from the minimum version to the newest, whose logs have tails.
+    pub is_raised: bool,
 }
 
 impl ClusterOptions {
@@ -47,6 +49,7 @@ impl ClusterOptions {
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
             trailing_entries: TRAILING_ENTRIES,
             disk: None,
+            is_raised: true,
         }
     }
 }
@@ -229,6 +232,17 @@ impl Cluster {
             .call("bootstrap")
             .expect("failed to bootstrap the cluster");
         self.wait_active();
+
+        if self.options.is_raised {
+            self.raise_version();
+        }
+    }
+
+    /// Raises the cluster to the newest version. All members must be running.
+    pub fn raise_version(&self) {
+        eventually("the cluster version is raised", WAIT_TIMEOUT, || {
+            self.nodes[self.wait_active()].call("raise")
+        });
     }
 
     /// Adds a node without starting it, and returns its index.
@@ -291,7 +305,7 @@ impl Cluster {
     }
 
     /// Simulates power loss: kills all nodes and discards their unsynced data. With `torn_writes`,
-    /// each file keeps a random prefix of its unsynced data.
+    /// each file keeps a random part of its unsynced data.
     pub fn cut_power(&mut self, mut torn_writes: Option<&mut Random>) -> LostData {
         self.kill_all();
         let mut lost = LostData::default();

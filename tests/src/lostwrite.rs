@@ -1,14 +1,21 @@
 //! Simulates power loss. A process runs with `faults/lostwrite.c` preloaded, which mirrors its
 //! synced data. After a kill, the mirror replaces the data directory.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::fs::{self, File};
+use std::io::{self, Write};
 use std::path::Path;
 use std::process::Command;
+
+use tenure_raft::log::tail;
 
 use crate::preload::library;
 use crate::process::copy_dir;
 use crate::random::Random;
+
+/// The unit that a disk writes atomically.
+pub const SECTOR_BYTES: usize = 512;
+/// The name of the log's marker in a data directory.
+pub const MARKER: &str = "marker";
 
 /// Settings of the simulated disk.
 #[derive(Clone, Debug, Default)]
@@ -60,8 +67,8 @@ pub struct LostData {
 }
 
 /// Replaces a killed node's data directory with its mirror, then resets the mirror to a copy of the
-/// result. With `torn`, each file keeps a random prefix of its unsynced tail, which simulates torn
-/// writes.
+/// result. With `torn`, each appended file keeps a random prefix of its unsynced bytes, and each
+/// unsynced sector of the log's files is kept or reverted. No file's loss depends on another's.
 pub fn cut_power(root: &Path, mirror: &Path, torn: Option<&mut Random>) -> io::Result<LostData> {
     let store = mirror.join(".lostwrite");
     if store.exists() {
@@ -84,8 +91,11 @@ fn count_losses_and_tear(
     lost: &mut LostData,
     mut torn: Option<&mut Random>,
 ) -> io::Result<()> {
-    for entry in fs::read_dir(root)? {
-        let entry = entry?;
+    // A seed must choose the same losses again.
+    let mut entries = fs::read_dir(root)?.collect::<io::Result<Vec<_>>>()?;
+    entries.sort_by_key(fs::DirEntry::file_name);
+
+    for entry in entries {
         let counterpart = survived.join(entry.file_name());
         if entry.file_type()?.is_dir() {
             if counterpart.is_dir() {
@@ -95,27 +105,114 @@ fn count_losses_and_tear(
             }
             continue;
         }
+
         let size = entry.metadata()?.len();
         let Ok(synced) = fs::metadata(&counterpart) else {
             lost.files += 1;
             lost.bytes += size;
             continue;
         };
-        lost.bytes += size.saturating_sub(synced.len());
-        if size > synced.len()
-            && let Some(random) = torn.as_deref_mut()
-        {
-            let keep = random.below(size - synced.len());
-            append_range(&entry.path(), &counterpart, synced.len(), keep)?;
+
+        if is_overwritten(&counterpart) {
+            lost.bytes += tear_sectors(&entry.path(), &counterpart, torn.as_deref_mut())?;
+        } else if size > synced.len() {
+            lost.bytes += size - synced.len();
+            if let Some(random) = torn.as_deref_mut() {
+                tear_end(&entry.path(), &counterpart, random)?;
+            }
         }
     }
     Ok(())
 }
 
-fn append_range(from: &Path, to: &Path, offset: u64, bytes: u64) -> io::Result<()> {
-    let mut source = File::open(from)?;
-    source.seek(SeekFrom::Start(offset))?;
-    let mut part = Vec::new();
-    source.take(bytes).read_to_end(&mut part)?;
-    OpenOptions::new().append(true).open(to)?.write_all(&part)
+/// Returns whether a node writes this file of the mirror in place. If its staged replacement is
+/// still there, the rename was not synced, and the node has written to another file.
+fn is_overwritten(synced: &Path) -> bool {
+    let mut names = tail::FILES.iter().chain(&[MARKER]);
+
+    names.any(|name| synced.ends_with(name)) && !synced.with_extension("new").exists()
+}
+
+/// Copies random changed sectors of `written` to `synced`. Returns the size of the other changed ones.
+fn tear_sectors(written: &Path, synced: &Path, mut torn: Option<&mut Random>) -> io::Result<u64> {
+    let kept_percent = torn.as_deref_mut().map_or(0, pick_kept_percent);
+    let new = fs::read(written)?;
+    let mut content = fs::read(synced)?;
+    let mut lost_bytes = 0;
+
+    for (old, new) in content
+        .chunks_exact_mut(SECTOR_BYTES)
+        .zip(new.chunks_exact(SECTOR_BYTES))
+    {
+        if old == new {
+            continue;
+        }
+
+        if (torn.as_deref_mut()).is_some_and(|random| random.below(100) < kept_percent) {
+            old.copy_from_slice(new);
+        } else {
+            lost_bytes += SECTOR_BYTES as u64;
+        }
+    }
+
+    fs::write(synced, content)?;
+    Ok(lost_bytes)
+}
+
+/// Appends a random prefix of the bytes that `synced` lacks. In a write-ahead file, random sectors of
+/// that prefix read as zeros.
+fn tear_end(written: &Path, synced: &Path, random: &mut Random) -> io::Result<()> {
+    let start = fs::metadata(synced)?.len() as usize;
+    let mut content = fs::read(written)?;
+    content.truncate(start + random.below((content.len() - start + 1) as u64) as usize);
+
+    if synced.extension() == Some("log".as_ref()) {
+        let kept_percent = pick_kept_percent(random);
+        for sector in content.chunks_mut(SECTOR_BYTES).skip(start / SECTOR_BYTES) {
+            if random.below(100) >= kept_percent {
+                sector.fill(0);
+            }
+        }
+    }
+
+    let mut file = File::options().append(true).open(synced)?;
+    file.write_all(&content[start..])
+}
+
+fn pick_kept_percent(random: &mut Random) -> u64 {
+    *random.pick(&[0, 50, 90, 100])
+}
+
+/// Damages one of a stopped node's tails, and returns how. The node must still start and lose nothing.
+pub fn damage_tail(root: &Path, mirror: &Path, random: &mut Random) -> io::Result<String> {
+    let name = *random.pick(&tail::FILES);
+    let mut content = fs::read(root.join(name))?;
+    let used = content.iter().rposition(|byte| *byte != 0).unwrap_or(0);
+    let offset = random.between(0, used as u64) as usize;
+
+    let damage = match random.below(4) {
+        0 => {
+            fs::remove_file(root.join(name))?;
+            fs::remove_file(mirror.join(name))?;
+            return Ok(format!("{name} is removed"));
+        }
+        1 => {
+            content.truncate(offset);
+            "is cut short"
+        }
+        2 => {
+            content[offset..].fill(0);
+            "has lost its writes"
+        }
+        _ => {
+            // Most bytes are padding.
+            let next = content[offset..].iter().position(|byte| *byte != 0);
+            content[offset + next.unwrap_or(0)] ^= 1 << random.below(8);
+            "is corrupted"
+        }
+    };
+
+    fs::write(root.join(name), &content)?;
+    fs::write(mirror.join(name), &content)?;
+    Ok(format!("{name} {damage} at byte {offset}"))
 }

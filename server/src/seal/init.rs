@@ -407,7 +407,8 @@ impl Sealer {
         };
 
         let mut txn = transaction(reads, txn, &barrier)?;
-        txn.raise_cluster_version = Some(CLUSTER_VERSION);
+        // The simulator lowers the version in some runs, to raise it later under faults.
+        txn.raise_cluster_version = Some(tenure_platform::limit!(CLUSTER_VERSION));
         self.node.submit(txn, deadline).await?;
 
         Ok(InitKeys {

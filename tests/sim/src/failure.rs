@@ -143,6 +143,7 @@ impl Target {
             | ("DemotePeer", "LEADER")
             | ("SaveSnapshot", "SNAPSHOT_BROKEN_OFF")
             | ("RestoreSnapshot", "RESTORE_UNDER_WAY" | "RESTORE_LOST")
+            | ("RaiseClusterVersion", "MEMBERS_NOT_READY")
             | ("ResumeExpiration", "NOT_HELD") => true,
             _ => false,
         }

@@ -1,6 +1,7 @@
 //! Replaces the functions of the C library that dependencies call directly: h2 reads the clock,
-//! RocksDB syncs files, and hash maps, tokio's `select!` and openraft's election timeouts take random
-//! seeds. Other threads than the simulation's, such as RocksDB's, get the real clock and randomness.
+//! RocksDB and the log write and sync files, and hash maps, tokio's `select!` and openraft's election
+//! timeouts take random seeds. Other threads than the simulation's, such as RocksDB's, get the real
+//! clock and randomness.
 
 #![allow(unsafe_code)]
 
@@ -11,7 +12,10 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use crate::{machine::record_sync, random::Random};
+use crate::{
+    machine::{record_sync, record_write},
+    random::Random,
+};
 
 thread_local! {
     /// The monotonic clock and the wall clock of the machine that is running.
@@ -75,6 +79,29 @@ unsafe extern "C" fn getrandom(buffer: *mut u8, length: usize, flags: u32) -> is
     length.cast_signed()
 }
 
+/// Records the overwritten bytes for a simulated power loss, and then writes.
+///
+/// # Safety
+/// `file` must be an open file descriptor, and `buffer` valid for reads of `length` bytes.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn pwrite64(file: i32, buffer: *const u8, length: usize, offset: i64) -> isize {
+    let start = offset.cast_unsigned();
+    // SAFETY: guaranteed by the caller.
+    let borrowed = unsafe { BorrowedFd::borrow_raw(file) };
+    if record_write(borrowed, start..start + length as u64).is_err() {
+        return fail_with_io_error() as isize;
+    }
+
+    // SAFETY: the arguments are the caller's.
+    unsafe { libc::syscall(libc::SYS_pwrite64, file, buffer, length, offset) as isize }
+}
+
+fn fail_with_io_error() -> i32 {
+    // SAFETY: the C library returns a valid pointer to this thread's `errno`.
+    unsafe { libc::__errno_location().write(libc::EIO) };
+    -1
+}
+
 /// Records the sync for a simulated power loss. The real disk is not involved.
 ///
 /// # Safety
@@ -82,7 +109,8 @@ unsafe extern "C" fn getrandom(buffer: *mut u8, length: usize, flags: u32) -> is
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fsync(file: i32) -> i32 {
     // SAFETY: guaranteed by the caller.
-    record_sync(unsafe { BorrowedFd::borrow_raw(file) }).map_or(-1, |()| 0)
+    let file = unsafe { BorrowedFd::borrow_raw(file) };
+    record_sync(file).map_or_else(|_| fail_with_io_error(), |()| 0)
 }
 
 /// # Safety

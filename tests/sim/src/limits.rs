@@ -14,6 +14,9 @@ const CLEANUP_STEPS: &[Limit] = &[
     ("BULK_AFTER_STEPS", 1..=2),
 ];
 
+/// Room for 1 to 15 records, after the header.
+const SHORT_TAILS: Limit = ("LOG_TAIL_BYTES", 8_192..=65_536);
+
 /// The limits of a group shrink together, because one has no effect without the others.
 const GROUPS: &[&[Limit]] = &[
     &[("ENTRY_TRANSACTIONS_MAX", 2..=4)],
@@ -26,6 +29,7 @@ const GROUPS: &[&[Limit]] = &[
     &[("APPEND_BYTES_MAX", 1_000..=8_000)],
     &[("APPEND_WINDOW_REQUESTS", 2..=4)],
     &[("LOG_CACHE_BYTES_MAX", 1..=8_000)],
+    &[SHORT_TAILS],
     &[("BACKUP_FRAME_BYTES", 1..=2_000)],
     &[("RESTORE_CHUNK_BYTES", 4_000..=16_000)],
     &[("FORWARD_CALLS_MAX", 1..=4)],
@@ -99,6 +103,12 @@ impl SmallLimits {
     pub fn shorten_cleanup_steps(&mut self, random: &Random) {
         let limits = CLEANUP_STEPS.iter().cloned();
         (self.0).extend(limits.map(|(name, range)| (name, random.between(range))));
+    }
+
+    /// Makes the log's tails wrap after a few appends.
+    pub fn shorten_tails(&mut self, random: &Random) {
+        let (name, range) = SHORT_TAILS;
+        self.0.insert(name, random.between(range));
     }
 
     /// Replicates the log in small parts, so that a node can be cut off anywhere in it.

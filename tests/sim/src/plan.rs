@@ -34,6 +34,9 @@ const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(100);
 /// One seed in this many starts with a single voter.
 const SINGLE_VOTER_PERIOD: u64 = 29;
 
+/// Up to one seed in this many starts at the minimum cluster version.
+const RAISE_PERIOD: u64 = 6;
+
 /// The settings of one run.
 #[derive(Debug)]
 pub struct Plan {
@@ -65,6 +68,8 @@ pub struct Plan {
     /// The kinds of fault. The first one is injected first.
     pub faults: Vec<Fault>,
     pub workloads: Vec<Workload>,
+    /// Whether the cluster starts at the minimum version, without tails, and is raised during the faults.
+    pub raises_version: bool,
     /// Whether the run ends by restoring a snapshot.
     pub restores: bool,
     /// Whether the run ends with a quorum recovery.
@@ -132,6 +137,17 @@ impl Plan {
         if plan.liveness.is_none() && plan.workloads.contains(&Workload::Fleets) {
             plan.limits.shorten_cleanup_steps(random);
         }
+
+        // Few runs would otherwise fill a tail between two checkpoints.
+        if plan.liveness.is_none() && random.chance(30) {
+            plan.limits.shorten_tails(random);
+        }
+
+        // A restore's corrections and the revocation of an entity need the newest version.
+        plan.raises_version = seed % RAISE_PERIOD == 2
+            && plan.liveness.is_none()
+            && !plan.restores
+            && !plan.workloads.contains(&Workload::Entities);
 
         // The other kinds of traffic need silence, or fill the write queues.
         let has_room = matches!(plan.traffic(), None | Some(Traffic::Steady(_)));
@@ -243,6 +259,7 @@ impl Plan {
             // The survivors are chosen among the nodes that joined as voters.
             recovers: turn.is_multiple_of(3) && !faults.contains(&Fault::ChangeRole),
             loses_region: non_voters > 0 && !faults.contains(&Fault::ChangeRole),
+            raises_version: false,
             liveness: None,
             script: Script::Workloads,
             faults,

@@ -55,6 +55,9 @@ pub async fn run() {
         if plan.has_degraded_standby {
             injector.degrade_standby(plan.length, &heal);
         }
+        if plan.raises_version {
+            injector.raise_version(plan.length, &heal);
+        }
         injector.inject_for(plan.length, &plan.faults, &heal).await;
     }
     repair(client, &injector, &heal).await;

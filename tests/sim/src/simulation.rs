@@ -14,7 +14,7 @@ use crate::{
     libc_overrides, logs,
     machine::{self, Platform, Process},
     network, scenario,
-    world::{World, random, try_world},
+    world::{World, try_world},
 };
 
 /// Unoptimized futures are large.
@@ -49,7 +49,7 @@ pub enum Action {
     Terminate(usize),
     /// Ends a node's process. The page cache survives.
     Kill(usize),
-    /// Ends a node's process, and discards the page cache or a part of it.
+    /// Ends a node's process, and discards the page cache or a part of it. May damage one file.
     PowerOff(usize),
     /// Empties the data directory of a node that is down.
     Wipe(usize),
@@ -133,8 +133,8 @@ fn step_until_done(world: &'static World) -> turmoil::Result {
             match action {
                 Action::Start(node) => processes[node].start()?,
                 Action::Terminate(node) => processes[node].terminate(),
-                Action::Kill(node) => processes[node].kill(100)?,
-                Action::PowerOff(node) => processes[node].kill(random().pick(&[0, 0, 25, 50]))?,
+                Action::Kill(node) => processes[node].kill()?,
+                Action::PowerOff(node) => processes[node].cut_power()?,
                 Action::Wipe(node) => processes[node].wipe()?,
                 Action::Inspect(node) => processes[node].inspect()?,
                 Action::Recover(node) => processes[node].recover()?,

@@ -44,6 +44,7 @@ const RAREST_PATHS: &[&str] = &[
     "replaced key share submitted",
     "snapshot installed",
     "suspect leader hands over",
+    "tails zeroed by a truncation",
     "time index trimmed",
     "transaction sequenced after an expiry that it depends on",
     "write evicted from the conflict window",
@@ -95,6 +96,7 @@ fn ten_seeds_survive_crashes_partitions_and_failovers() {
         "fault: Crash",
         "fault: PowerLoss",
         "fault: Partition",
+        "path: entries replayed from the tails",
         "result: ACTIVE_NODE_LOST",
     ] {
         assert!(report.contains(name), "the report lacks {name}: {report}");

@@ -318,6 +318,10 @@ impl Service {
                 self.node.bootstrap().await.map_err(rejected)?;
                 self.apply_seal_state().await
             }
+            ["raise"] => {
+                let raised = self.node.raise_cluster_version(deadline()).await;
+                Ok(raised.map_err(rejected)?.current.to_string())
+            }
             ["mint", ttl_ms] => {
                 let ttl = Duration::from_millis(parse_number(ttl_ms)?);
                 let token = self.node.mint_join_token(ttl, deadline()).await;

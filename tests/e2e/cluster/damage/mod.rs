@@ -3,6 +3,7 @@
 mod files;
 mod fork;
 mod repair;
+mod tails;
 
 use std::fs;
 

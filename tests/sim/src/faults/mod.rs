@@ -14,7 +14,7 @@ pub use self::kind::Fault;
 use self::kind::Part;
 use crate::{
     client::Client,
-    machine::{Disk, Scheduling},
+    machine::{Disk, Power, Scheduling},
     operator,
     simulation::Action,
     workloads,
@@ -89,6 +89,22 @@ impl Injector {
         for fault in [Fault::CpuStarvation, Fault::ConnectionResets] {
             self.start_at(node, fault, duration, heal);
         }
+    }
+
+    /// Raises the cluster version within about `length`. Each node then creates its tails.
+    pub fn raise_version(&self, length: Duration, heal: &CancellationToken) {
+        let (injector, heal) = (self.clone(), heal.clone());
+
+        self.tasks.spawn_local(async move {
+            sleep(random().millis(0..=length.as_millis() as u64)).await;
+            let request = v1::RaiseClusterVersionRequest {};
+            injector.client.insist(&request).await;
+            world().count("fault", "cluster version raised");
+
+            if !heal.is_cancelled() && random().chance(50) {
+                injector.cut_power(&heal);
+            }
+        });
     }
 
     /// Like [`Self::start`], at a given node.
@@ -182,15 +198,11 @@ impl Injector {
         let peers: Vec<_> = with_all(nodes.len()).collect();
         let peers_and_clients: Vec<_> = with_all(nodes.len() + 1).collect();
         match fault {
-            Fault::Crash => while_down(&[node], Action::Kill, wait).await,
+            Fault::Crash => crash(&[node], Action::Kill, wait).await,
             Fault::PowerLoss => {
-                partition(
-                    &peers_and_clients,
-                    while_down(&[node], Action::PowerOff, wait),
-                )
-                .await
+                partition(&peers_and_clients, crash(&[node], Action::PowerOff, wait)).await
             }
-            Fault::PowerLossEverywhere => while_down(&nodes, Action::PowerOff, wait).await,
+            Fault::PowerLossEverywhere => crash(&nodes, Action::PowerOff, wait).await,
             Fault::Restart => {
                 terminate(node).await;
                 while_down(&[node], Action::Kill, wait).await;
@@ -353,6 +365,44 @@ async fn wait_for_exit(node: usize) {
     for _ in (0..150).take_while(|_| world().machines[node].is_up.get()) {
         sleep(SETTLE_TIME).await;
     }
+}
+
+/// Like [`while_down`], but in a run with faults, the power may fail again during the next starts.
+async fn crash(nodes: &[usize], stop: fn(usize) -> Action, wait: impl Future<Output = ()>) {
+    let world = world();
+    let may_repeat = || !world.plan.faults.is_empty() && !world.is_repairing.get();
+
+    while_down(nodes, stop, async {
+        wait.await;
+        while may_repeat() && random().chance(40) {
+            interrupt_start(nodes).await;
+        }
+    })
+    .await;
+}
+
+/// Starts nodes, and cuts their power during one of the first fsyncs of their logs. Those make the
+/// replay of the tails durable, zero the tails, and raise the marker.
+async fn interrupt_start(nodes: &[usize]) {
+    let world = world();
+
+    for node in nodes {
+        let power = Power::FailsAfter(random().between(0..=6));
+        world.machines[*node].power.set(power);
+        world.request(Action::Start(*node));
+    }
+    sleep(SETTLE_TIME).await;
+
+    // A node may have fewer fsyncs, or a slow disk.
+    let is_any_up = || nodes.iter().any(|node| world.machines[*node].is_up.get());
+    for _ in (0..25).take_while(|_| is_any_up()) {
+        sleep(SETTLE_TIME).await;
+    }
+
+    for node in nodes {
+        world.request(Action::PowerOff(*node));
+    }
+    sleep(SETTLE_TIME).await;
 }
 
 async fn while_down(nodes: &[usize], stop: fn(usize) -> Action, wait: impl Future<Output = ()>) {

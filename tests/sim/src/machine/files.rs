@@ -1,76 +1,140 @@
 //! What is left of a node's files after its process or its machine has died.
 //!
-//! The simulator replaces `fsync` and `fdatasync` to record each file's length. A power loss cuts
-//! off the bytes that were appended since. Only the log's marker is overwritten in place, so its
-//! content is recorded too, and a power loss reverts, tears or keeps its unsynced slot.
+//! The simulator replaces `fsync` and `fdatasync` to record each file's length, and `pwrite64` to
+//! record the bytes that it overwrites. In a power loss, each file keeps a part of its new length, and
+//! then keeps or reverts each unsynced sector. No file's loss depends on another's.
+
+#[cfg(test)]
+mod tests;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, btree_map::Entry},
     fs::{self, File},
     io,
+    ops::Range,
     os::{
         fd::{AsRawFd as _, BorrowedFd},
         unix::fs::{FileExt as _, MetadataExt as _},
     },
     path::Path,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
-/// The name of the log's marker in a data directory.
-pub const MARKER: &str = "marker";
+use rustix::fs::{FileType, fstat};
 
-/// The part of a file that survives a power loss.
+use crate::random::Random;
+
+/// The unit that a disk writes atomically.
+pub const SECTOR_BYTES: u64 = 512;
+
+/// How much of the unsynced data is lost.
+#[derive(Clone, Copy, Debug)]
+pub enum Loss {
+    /// The process has died, and the data is still in the page cache.
+    Nothing,
+    Everything,
+    /// The parts that this seed chooses.
+    Seeded(u64),
+}
+
+/// The bytes that a write has replaced.
+#[derive(Clone)]
+pub struct Overwritten {
+    pub offset: u64,
+    pub bytes: Vec<u8>,
+}
+
+/// The synced and unsynced changes of a file.
 #[derive(Clone, Default)]
-struct Durable {
-    length: u64,
-    /// The bytes, if the file is a marker.
-    content: Option<Vec<u8>>,
+pub struct Changes {
+    /// The bytes that the last sync appended. They end at the durable length.
+    pub last_appended: Range<u64>,
+    /// The overwrites that the last sync made durable, oldest first.
+    pub last_overwritten: Vec<Overwritten>,
+    /// The position of the last sync among those of all files.
+    pub sync_order: u64,
+    /// The overwrites since the last sync, oldest first.
+    pub unsynced: Vec<Overwritten>,
 }
 
 /// The synced files, by inode. The open file keeps the inode from being reused. RocksDB syncs from
 /// its own threads too.
-static SYNCED: Mutex<BTreeMap<u64, (File, Durable)>> = Mutex::new(BTreeMap::new());
+static SYNCED: Mutex<BTreeMap<u64, (File, Changes)>> = Mutex::new(BTreeMap::new());
+static SYNC_COUNT: AtomicU64 = AtomicU64::new(0);
 
-fn synced() -> MutexGuard<'static, BTreeMap<u64, (File, Durable)>> {
+fn synced() -> MutexGuard<'static, BTreeMap<u64, (File, Changes)>> {
     SYNCED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Records that a file's current content survives a power loss.
 pub fn record_sync(file: BorrowedFd<'_>) -> io::Result<()> {
-    let file = File::from(file.try_clone_to_owned()?);
-    let metadata = file.metadata()?;
-    if !metadata.is_file() {
+    let status = fstat(file)?;
+    if !FileType::from_raw_mode(status.st_mode).is_file() {
         return Ok(());
     }
 
-    let link = format!("/proc/self/fd/{}", file.as_raw_fd());
-    let is_marker = fs::read_link(&link)?.file_stem() == Some(MARKER.as_ref());
-    let durable = Durable {
-        length: metadata.len(),
-        content: is_marker.then(|| fs::read(&link)).transpose()?,
+    let mut synced = synced();
+    if !synced.contains_key(&status.st_ino) {
+        synced.retain(|_, (file, _)| file.metadata().is_ok_and(|file| file.nlink() > 0));
+    }
+
+    let (_, changes) = match synced.entry(status.st_ino) {
+        Entry::Occupied(known) => known.into_mut(),
+        Entry::Vacant(unknown) => {
+            // The caller's descriptor may be write-only.
+            let readable = File::open(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
+            unknown.insert((readable, Changes::default()))
+        }
     };
 
-    set_synced(file, metadata.ino(), durable);
+    *changes = Changes {
+        last_appended: changes.last_appended.end..status.st_size.cast_unsigned(),
+        last_overwritten: std::mem::take(&mut changes.unsynced),
+        sync_order: SYNC_COUNT.fetch_add(1, Ordering::Relaxed) + 1,
+        unsynced: Vec::new(),
+    };
     Ok(())
 }
 
-fn set_synced(file: File, inode: u64, durable: Durable) {
+/// Saves the durable part of the range that a write is about to replace.
+pub fn record_write(file: BorrowedFd<'_>, range: Range<u64>) -> io::Result<()> {
     let mut synced = synced();
-    if synced.insert(inode, (file, durable)).is_none() {
-        synced.retain(|_, (file, _)| file.metadata().is_ok_and(|file| file.nlink() > 0));
+    let Some((readable, changes)) = synced.get_mut(&fstat(file)?.st_ino) else {
+        return Ok(());
+    };
+
+    let offset = range.start;
+    let end = range.end.min(changes.last_appended.end);
+    if offset < end {
+        let mut bytes = vec![0; (end - offset) as usize];
+        readable.read_exact_at(&mut bytes, offset)?;
+        changes.unsynced.push(Overwritten { offset, bytes });
     }
+
+    Ok(())
 }
 
-/// Copies a directory, but only `unsynced_percent` of each file's unsynced bytes.
-pub fn copy_surviving(from: &Path, to: &Path, unsynced_percent: u64) -> io::Result<()> {
+/// Returns the recorded changes of a file.
+pub fn changes(path: &Path) -> io::Result<Changes> {
+    let inode = fs::metadata(path)?.ino();
+    let changes = synced().get(&inode).map(|(_, changes)| changes.clone());
+
+    Ok(changes.unwrap_or_default())
+}
+
+/// Copies the part of a directory that survives.
+pub fn copy_surviving(from: &Path, to: &Path, loss: Loss) -> io::Result<()> {
     fs::create_dir(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let (from, to) = (entry.path(), to.join(entry.file_name()));
         let copied = if from.is_dir() {
-            copy_surviving(&from, &to, unsynced_percent)
+            copy_surviving(&from, &to, loss)
         } else {
-            copy_file(&from, &to, unsynced_percent)
+            copy_file(&from, &to, loss)
         };
         match copied {
             // RocksDB deletes obsolete files in the background.
@@ -81,85 +145,91 @@ pub fn copy_surviving(from: &Path, to: &Path, unsynced_percent: u64) -> io::Resu
     Ok(())
 }
 
-fn copy_file(from: &Path, to: &Path, unsynced_percent: u64) -> io::Result<()> {
-    let inode = fs::metadata(from)?.ino();
-    let durable = synced().get(&inode).map(|(_, durable)| durable.clone());
-    let mut durable = durable.unwrap_or_default();
-
+fn copy_file(from: &Path, to: &Path, loss: Loss) -> io::Result<()> {
+    let mut changes = changes(from)?;
     let length = fs::copy(from, to)?;
-    durable.length = durable.length.min(length);
-    let copy = File::options().write(true).open(to)?;
+    changes.last_appended.end = changes.last_appended.end.min(length);
 
-    // After a crash, the unsynced bytes are still only in the page cache.
-    if unsynced_percent < 100 {
-        durable.length += (length - durable.length) * unsynced_percent / 100;
-        copy.set_len(durable.length)?;
+    // The copy is not recorded yet, so these writes do not count as unsynced.
+    let copy = File::options().read(true).write(true).open(to)?;
+    match loss {
+        Loss::Nothing => {}
+        Loss::Everything => lose_unsynced(&copy, &mut changes, length, 0, |_| true)?,
+        Loss::Seeded(seed) => {
+            let random = file_random(to, seed);
+            let appended_percent = random.pick(&[0, 0, 25, 50, 100]);
+            let reverted_percent = random.pick(&[0, 10, 50, 100, 100]);
 
-        if let Some(content) = &mut durable.content {
-            // A disk may store the whole slot, although it loses the end of the log.
-            overwrite_partly(content, &fs::read(to)?, 2 * unsynced_percent);
-            copy.write_all_at(content, 0)?;
+            let sector_seed = random.next();
+            let is_reverted = |sector| Random::new(sector_seed ^ sector).chance(reverted_percent);
+            lose_unsynced(&copy, &mut changes, length, appended_percent, is_reverted)?;
         }
     }
 
-    let inode = copy.metadata()?.ino();
-    set_synced(copy, inode, durable);
+    synced().insert(copy.metadata()?.ino(), (copy, changes));
     Ok(())
 }
 
-/// Copies the first `percent` of the bytes that differ.
-fn overwrite_partly(old: &mut [u8], new: &[u8], percent: u64) {
-    let pairs = old.iter_mut().zip(new);
-    let changed: Vec<_> = pairs.filter(|(old, new)| **old != **new).collect();
+/// Returns a generator that depends on neither the order nor the numbers of RocksDB's files, which
+/// its threads choose.
+fn file_random(path: &Path, seed: u64) -> Random {
+    let kind = path.extension().or(path.file_name()).unwrap_or_default();
 
-    let count = changed.len() * percent as usize / 100;
-    for (old, new) in changed.into_iter().take(count) {
-        *old = *new;
-    }
+    Random::new(seed ^ u64::from(crc32fast::hash(kind.as_encoded_bytes())))
 }
 
-#[cfg(test)]
-mod tests {
-    use std::io::Write as _;
+/// Keeps a share of the appended bytes, and reverts the chosen unsynced sectors. The result is durable.
+fn lose_unsynced(
+    file: &File,
+    changes: &mut Changes,
+    length: u64,
+    appended_percent: u64,
+    is_reverted: impl Fn(u64) -> bool,
+) -> io::Result<()> {
+    let durable = changes.last_appended.end;
+    let appended = (length - durable) * appended_percent / 100;
+    file.set_len(durable + appended)?;
+    changes.last_appended.end += appended;
 
-    use super::*;
+    // An appended sector that did not reach the disk reads as zeros.
+    let mut unsynced = std::mem::take(&mut changes.unsynced);
+    unsynced.push(Overwritten {
+        offset: durable,
+        bytes: vec![0; appended as usize],
+    });
 
-    #[test]
-    fn unsynced_bytes_survive_a_crash_but_not_the_next_power_loss() {
-        let root = crate::simulation::directory(std::process::id());
-        let [written, crashed, lost] = ["a", "b", "c"].map(|name| root.join(name));
-        fs::create_dir_all(&written).unwrap();
-        let mut file = File::create(written.join("log")).unwrap();
-        file.write_all(b"synced").unwrap();
-        file.sync_data().unwrap();
-        file.write_all(b" cached").unwrap();
-        copy_surviving(&written, &crashed, 100).unwrap();
-        copy_surviving(&crashed, &lost, 0).unwrap();
-        let contents = [crashed, lost].map(|path| fs::read_to_string(path.join("log")).unwrap());
-        fs::remove_dir_all(root).unwrap();
-        assert_eq!(contents, ["synced cached", "synced"]);
+    revert(file, &unsynced, is_reverted)
+}
+
+/// Undoes `writes` in the sectors with the chosen numbers.
+pub fn revert(
+    file: &File,
+    writes: &[Overwritten],
+    is_reverted: impl Fn(u64) -> bool,
+) -> io::Result<()> {
+    for write in writes.iter().rev() {
+        let mut offset = write.offset;
+        let mut rest = write.bytes.as_slice();
+
+        while !rest.is_empty() {
+            let in_sector = (SECTOR_BYTES - offset % SECTOR_BYTES) as usize;
+            let (part, later) = rest.split_at(in_sector.min(rest.len()));
+            if is_reverted(offset / SECTOR_BYTES) {
+                file.write_all_at(part, offset)?;
+            }
+
+            offset += part.len() as u64;
+            rest = later;
+        }
     }
 
-    #[test]
-    fn a_power_loss_reverts_tears_or_keeps_the_unsynced_part_of_a_marker() {
-        let root = crate::simulation::directory(std::process::id()).with_extension(MARKER);
-        let [written, crashed, kept, torn, lost] =
-            ["a", "b", "c", "d", "e"].map(|name| root.join(name));
-        fs::create_dir_all(&written).unwrap();
+    Ok(())
+}
 
-        let file = File::create(written.join(MARKER)).unwrap();
-        file.write_all_at(b"1111 2222", 0).unwrap();
-        file.sync_data().unwrap();
-        file.write_all_at(b"3333", 0).unwrap();
+/// Changes a file as a faulty disk would, so that no power loss undoes the change.
+pub fn change_durably(path: &Path, change: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
+    let file = File::options().read(true).write(true).open(path)?;
 
-        copy_surviving(&written, &crashed, 100).unwrap();
-        copy_surviving(&crashed, &kept, 50).unwrap();
-        copy_surviving(&crashed, &torn, 25).unwrap();
-        copy_surviving(&crashed, &lost, 0).unwrap();
-        let contents =
-            [kept, torn, lost].map(|path| fs::read_to_string(path.join(MARKER)).unwrap());
-        fs::remove_dir_all(root).unwrap();
-
-        assert_eq!(contents, ["3333 2222", "3311 2222", "1111 2222"]);
-    }
+    change(&file)?;
+    file.sync_data()
 }

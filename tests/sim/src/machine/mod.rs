@@ -1,6 +1,8 @@
 //! A simulated machine: its clocks, its disk, and the state of its process.
 
 mod clock;
+mod damage;
+mod durability;
 mod files;
 mod platform;
 mod process;
@@ -12,7 +14,13 @@ use std::{
 
 use tokio::sync::watch;
 
-pub use self::{clock::Clock, files::record_sync, platform::Platform, process::Process};
+use self::damage::Damaged;
+pub use self::{
+    clock::Clock,
+    files::{record_sync, record_write},
+    platform::Platform,
+    process::Process,
+};
 use crate::{libc_overrides, world::world};
 
 pub const API_PORT: u16 = 8200;
@@ -43,6 +51,16 @@ pub enum Disk {
     SlowLog(u64),
     /// No operation completes.
     Hung,
+}
+
+/// A machine's power supply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Power {
+    On,
+    /// It fails during an fsync of the Raft log, after this many others have started.
+    FailsAfter(u64),
+    /// No fsync of the Raft log starts, and the process dies at the end of the current step.
+    Off,
 }
 
 /// Whether a process gets to run.
@@ -79,6 +97,9 @@ pub struct Machine {
     index: usize,
     pub clock: Clock,
     pub disk: watch::Sender<Disk>,
+    pub power: Cell<Power>,
+    /// The file that a power loss has damaged, until the log has accepted an append again.
+    damaged: Cell<Option<Damaged>>,
     pub scheduling: Cell<Scheduling>,
     /// While it is short of CPU time, the longest that a task waits at a pause point.
     pub starvation_ms_max: Cell<Option<u64>>,
@@ -87,9 +108,9 @@ pub struct Machine {
     /// How many processes it has started.
     pub starts: Cell<u64>,
     pub has_restarted: Cell<bool>,
-    /// The last log index that its process regards as durable, and may have acknowledged.
+    /// The last log index that any of its processes regarded as durable, and may have acknowledged.
     pub durable_index: Cell<u64>,
-    /// The term of the last vote that its process has saved.
+    /// The term of the last vote that any of its processes has saved.
     pub durable_term: Cell<u64>,
     /// Whether the operator has reason to unseal it.
     pub may_be_sealed: Cell<bool>,
@@ -107,6 +128,8 @@ impl Machine {
             index,
             clock: Clock::default(),
             disk: watch::Sender::new(Disk::Healthy),
+            power: Cell::new(Power::On),
+            damaged: Cell::new(None),
             scheduling: Cell::new(Scheduling::Running),
             starvation_ms_max: Cell::new(None),
             is_up: Cell::new(false),

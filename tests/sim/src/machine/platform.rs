@@ -4,6 +4,7 @@ use std::{
     backtrace::Backtrace,
     cell::{Cell, RefCell},
     collections::BTreeMap,
+    future::pending,
     io,
     time::Duration,
 };
@@ -12,13 +13,14 @@ use tenure_platform::{
     replica::Replica,
     simulation::{Connection, Pending, Simulation},
 };
+use tenure_raft::limits::MINIMUM_CLUSTER_VERSION;
 use tokio::{
     sync::mpsc,
     task::yield_now,
     time::{sleep, timeout},
 };
 
-use super::{Disk, Machine};
+use super::{Disk, Machine, Power};
 use crate::{
     model,
     random::Random,
@@ -136,6 +138,16 @@ impl Simulation for Platform {
     }
 
     fn log_sync(&self) -> Pending<()> {
+        let power = &machine().power;
+        match power.get() {
+            Power::On => {}
+            Power::FailsAfter(syncs @ 1..) => power.set(Power::FailsAfter(syncs - 1)),
+            Power::FailsAfter(0) | Power::Off => {
+                power.set(Power::Off);
+                return Box::pin(pending());
+            }
+        }
+
         let mut disk = machine().disk.subscribe();
         let Disk::SlowLog(ms) = *disk.borrow() else {
             return self.disk_operation();
@@ -192,7 +204,12 @@ impl Simulation for Platform {
     }
 
     fn limit(&self, name: &'static str) -> Option<u64> {
-        world().plan.limits.get(name)
+        let plan = &world().plan;
+
+        match name {
+            "CLUSTER_VERSION" => (plan.raises_version).then_some(MINIMUM_CLUSTER_VERSION.into()),
+            _ => plan.limits.get(name),
+        }
     }
 
     fn state_reached(&self, state: Box<dyn Replica>) {
@@ -205,6 +222,7 @@ impl Simulation for Platform {
 
     fn index_durable(&self, index: u64) {
         machine().durable_index.set(index);
+        machine().damaged.set(None);
     }
 
     fn term_durable(&self, term: u64) {

@@ -11,7 +11,6 @@ use std::{
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use futures_util::FutureExt as _;
 use tenure_edge::{config::Environment, limits::INFLIGHT_REQUESTS_MAX};
-use tenure_raft::log::marker::Marker;
 use tenure_server::{
     RunError,
     config::Config,
@@ -24,7 +23,11 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{API_PORT, Inspection, Machine, PEER_PORT, Scheduling, address, files, name};
+use super::{
+    API_PORT, Inspection, Machine, PEER_PORT, Power, Scheduling, address, damage, durability,
+    files::{self, Loss},
+    name,
+};
 use crate::{
     audit, libc_overrides,
     world::{random, world},
@@ -32,6 +35,9 @@ use crate::{
 
 /// An Ed25519 key in PKCS #8 is this prefix and 32 random bytes.
 const ED25519_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+
+/// The share of power losses that also damage a file.
+const DAMAGE_PERCENT: u64 = 40;
 
 /// One node, across its restarts.
 pub struct Process {
@@ -82,8 +88,6 @@ impl Process {
             stop,
         });
         machine.is_up.set(true);
-        machine.durable_index.set(0);
-        machine.durable_term.set(0);
         machine.starts.update(|count| count + 1);
         machine.may_be_sealed.set(true);
         Ok(())
@@ -93,17 +97,40 @@ impl Process {
         self.server.iter().for_each(|server| server.stop.cancel());
     }
 
-    /// Ends the process. The next one gets a copy of the files, with this share of their unsynced
-    /// bytes. The copy lacks the writes in RocksDB's buffers, which closing the databases flushes.
-    pub fn kill(&mut self, unsynced_percent: u64) -> io::Result<()> {
+    /// Ends the process. The next one gets a copy of the files. The copy lacks the writes in RocksDB's
+    /// buffers, which closing the databases flushes.
+    pub fn kill(&mut self) -> io::Result<()> {
+        self.stop(Loss::Nothing, false)
+    }
+
+    /// Like [`Self::kill`], but loses a random part of the unsynced data, and may damage one file.
+    pub fn cut_power(&mut self) -> io::Result<()> {
+        let loss = if random().chance(25) {
+            Loss::Everything
+        } else {
+            Loss::Seeded(random().next())
+        };
+
+        self.stop(loss, random().chance(DAMAGE_PERCENT))
+    }
+
+    fn stop(&mut self, loss: Loss, damages_file: bool) -> io::Result<()> {
         let (Some(server), Some(old)) = (self.server.take(), self.data.clone()) else {
             return Ok(());
         };
-        self.machine().enter();
-        self.machine().is_up.set(false);
+        let machine = self.machine();
+        machine.enter();
+        machine.is_up.set(false);
+        machine.power.set(Power::On);
+
         let new = self.data.insert(new_path()).clone();
-        files::copy_surviving(&old, &new, unsynced_percent)?;
-        self.check_marker(&new)?;
+        files::copy_surviving(&old, &new, loss)?;
+        durability::check(machine, &new)?;
+
+        // The log tolerates one damaged file at a time.
+        if damages_file && machine.damaged.get().is_none() {
+            machine.damaged.set(damage::damage_one_file(&old, &new)?);
+        }
 
         {
             let _context = server.runtime.enter();
@@ -112,29 +139,6 @@ impl Process {
         drop(server.runtime);
         world().replicas.forget(self.node);
         fs::remove_dir_all(old)
-    }
-
-    /// Ends the run unless the surviving marker covers every entry and vote that the process
-    /// acknowledged. The node would otherwise not notice if its disk lost them.
-    fn check_marker(&self, data: &Path) -> io::Result<()> {
-        let index = self.machine().durable_index.get();
-        let term = self.machine().durable_term.get();
-        if index == 0 && term == 0 {
-            return Ok(());
-        }
-
-        let mark = Marker::read(&data.join(files::MARKER)).map_err(std::io::Error::other)?;
-        let marked_index = mark.last.map_or(0, |last| last.index());
-        let marked_term = mark.vote.map_or(0, |vote| vote.leader_id.term);
-        if marked_index < index || marked_term < term {
-            world().fail(format_args!(
-                "{} acknowledged index {index} and a vote in term {term}, but its marker has index \
-                 {marked_index} and term {marked_term}",
-                name(self.node)
-            ));
-        }
-
-        Ok(())
     }
 
     /// Runs `recover` without confirming it.
@@ -157,6 +161,10 @@ impl Process {
             Err(error) => return Err(error.into()),
         };
 
+        if let Some(inspection) = inspection {
+            durability::check_recovery_point(self.machine(), inspection.position.1);
+        }
+
         self.machine().inspection.set(inspection);
         world().replicas.forget(self.node);
         Ok(())
@@ -169,7 +177,7 @@ impl Process {
 
         let runtime = new_runtime()?;
         runtime.block_on(async { recover(SurvivingNode::open(&old).await?, false).await })?;
-        files::copy_surviving(&old, self.data.insert(new_path()), 0)?;
+        files::copy_surviving(&old, self.data.insert(new_path()), Loss::Everything)?;
 
         drop(runtime);
         world().replicas.forget(self.node);
@@ -177,6 +185,11 @@ impl Process {
     }
 
     pub fn wipe(&mut self) -> io::Result<()> {
+        let machine = self.machine();
+        machine.durable_index.set(0);
+        machine.durable_term.set(0);
+        machine.damaged.set(None);
+
         world().shares.forget(self.node);
         self.data.take().map_or(Ok(()), fs::remove_dir_all)
     }
@@ -209,13 +222,18 @@ impl Process {
             }
             time::sleep(slice).await;
         }));
+
+        if machine.power.get() == Power::Off {
+            world().count("fault", "power lost during a start");
+            return Ok(self.cut_power()?);
+        }
         if !server.main.is_finished() {
             return Ok(());
         }
         match (&mut server.main).now_or_never() {
             Some(Ok(Ok(()))) => {
                 world().count("path", "graceful shutdown completed");
-                Ok(self.kill(100)?)
+                Ok(self.kill()?)
             }
             result => Err(format!("{} exited: {result:?}", name(self.node)).into()),
         }
