@@ -3,7 +3,13 @@
 
 mod restore;
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+};
 
 use bytes::Bytes;
 
@@ -14,8 +20,8 @@ use crate::{
     namespace::name_key,
     random::Random,
     state::{
-        AccessRevisions, NamespaceNames, NamespaceRecord, Namespaces, Op, Store, StoreError,
-        StoredRecord, Txn, View,
+        AccessRevisions, GroupSizes, KeyChange, NamespaceNames, NamespaceRecord, Namespaces, Op,
+        RangeRevisions, Store, StoreError, StoredRecord, Txn, View,
     },
     types::{Meta, Namespace, UnixMillis},
 };
@@ -84,6 +90,10 @@ pub struct MemoryStore {
     records: BTreeMap<Bytes, StoredRecord>,
     revision: u64,
     access_revisions: AccessRevisions,
+    range_revisions: RangeRevisions,
+    group_sizes: GroupSizes,
+    /// Clones share the count.
+    scanned_rows: Arc<AtomicUsize>,
     /// `None`: the current version, as in a new cluster.
     cluster_version: Option<ClusterVersion>,
     /// The time of the last log entry. With `None`, every expiry is final at once.
@@ -104,6 +114,14 @@ impl MemoryStore {
     /// Applies `ops` at the next revision. Like the real state machine, it does not check for
     /// conflicts.
     pub fn commit(&mut self, ops: Vec<Op>) -> Vec<Change> {
+        let key_changes = ops.iter().filter_map(|op| match op {
+            Op::Put { key, .. } => Some(KeyChange::Put(key)),
+            Op::Delete(key) => Some(KeyChange::Delete(key)),
+            Op::DeleteRange(start, end) => Some(KeyChange::DeleteRange(start, end)),
+            Op::PutAtRevision { .. } => None,
+        });
+        self.group_sizes = self.group_sizes.after(self, key_changes);
+
         self.revision += 1;
         let revision = self.revision;
 
@@ -145,10 +163,15 @@ impl MemoryStore {
         }
 
         for change in &changes {
-            let revisions = &mut self.access_revisions;
             match change {
-                Change::Put(key, _) | Change::Delete(key) => revisions.record_key(key, revision),
-                Change::DeleteRange(start, end) => revisions.record_range(start, end, revision),
+                Change::Put(key, _) | Change::Delete(key) => {
+                    self.access_revisions.record_key(key, revision);
+                    self.range_revisions.record_key(key, revision);
+                }
+                Change::DeleteRange(start, end) => {
+                    self.access_revisions.record_range(start, end, revision);
+                    self.range_revisions.record_range(start, end, revision);
+                }
             }
         }
 
@@ -160,6 +183,11 @@ impl MemoryStore {
         &self.records
     }
 
+    /// Returns the number of rows that scans have returned since the previous call.
+    pub fn take_scanned_rows(&self) -> usize {
+        self.scanned_rows.swap(0, Relaxed)
+    }
+
     /// Advances the revision as if `count` transactions had been committed.
     pub fn skip_revisions(&mut self, count: u64) {
         self.revision += count;
@@ -167,6 +195,7 @@ impl MemoryStore {
 
     /// Overwrites a record with raw bytes, to simulate an attacker with write access to the disk.
     pub fn tamper(&mut self, key: Bytes, stored: StoredRecord) {
+        self.group_sizes = self.group_sizes.after(self, [KeyChange::Put(&key)]);
         self.records.insert(key, stored);
     }
 }
@@ -189,6 +218,7 @@ impl Store for MemoryStore {
             .take_while(|(key, _)| key.as_ref() < end);
         Ok(rows
             .take(limit)
+            .inspect(|_| _ = self.scanned_rows.fetch_add(1, Relaxed))
             .map(|(key, stored)| (key.clone(), stored.clone()))
             .collect())
     }
@@ -199,6 +229,14 @@ impl Store for MemoryStore {
 
     fn access_revisions(&self) -> Option<AccessRevisions> {
         Some(self.access_revisions)
+    }
+
+    fn range_revisions(&self) -> Option<&RangeRevisions> {
+        Some(&self.range_revisions)
+    }
+
+    fn group_sizes(&self) -> Option<&GroupSizes> {
+        Some(&self.group_sizes)
     }
 
     fn committed_time(&self) -> UnixMillis {

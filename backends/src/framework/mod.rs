@@ -24,6 +24,7 @@ pub mod intent;
 pub(crate) mod join;
 pub mod kubernetes;
 pub mod ldap;
+mod lists;
 pub(crate) mod lockout;
 pub(crate) mod mfa;
 pub mod mysql_url;

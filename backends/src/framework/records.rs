@@ -3,7 +3,7 @@
 
 use prost::Message;
 use tenure_core::{
-    barrier::{Barrier, NameHash},
+    barrier::Barrier,
     random::Random,
     request_error::RequestError,
     state::{
@@ -14,8 +14,7 @@ use tenure_core::{
 };
 
 use super::{
-    backend::Reply,
-    errors::{NOT_FOUND, UNREACHABLE},
+    errors::UNREACHABLE,
     external_call::{ExternalCall, ExternalResult},
     intent::IntentRecord,
     request::{Request, Scope},
@@ -108,7 +107,7 @@ pub(crate) fn decode_bytes<R: Record>(data: &Secret<Vec<u8>>) -> Result<R, Reque
 }
 
 impl Scope<'_> {
-    fn key<R: Record>(&self, name: RecordName<'_>) -> BackendKey {
+    pub(super) fn key<R: Record>(&self, name: RecordName<'_>) -> BackendKey {
         name.key::<R>(self.context.view.barrier(), self.mount.id)
     }
 
@@ -190,6 +189,12 @@ impl Scope<'_> {
         records.collect()
     }
 
+    /// Adds all records of a type to the read set, without reading them.
+    pub(crate) fn depend_on_all<R: Record>(&self) {
+        let range = range_of::<BackendRows>(&self.key_prefix::<R>(None));
+        self.context.view.depend_on_range(range);
+    }
+
     /// Returns the revision that created the named record.
     pub(crate) fn create_revision<R: Record>(&self, name: &str) -> Result<Option<u64>, ReadError> {
         let key = self.key::<R>(name.into());
@@ -262,19 +267,6 @@ impl Request<'_> {
         self.txn.delete_range(range_of::<BackendRows>(&prefix));
     }
 
-    /// Returns the key of the record whose name has this hash. In a group, the key's `name` is the
-    /// group's hash, and its `member` the record's.
-    fn key_for_hash<R: Record>(&self, group: Option<&str>, hash: NameHash) -> BackendKey {
-        let group = group.map(|group| self.key::<R>(group.into()).name);
-
-        BackendKey {
-            mount: self.mount.id,
-            kind: R::KIND,
-            name: group.unwrap_or(hash),
-            member: group.map(|_| hash),
-        }
-    }
-
     /// Returns whether there are at least `count` records, which must fit in one page. Decrypts
     /// nothing. See [`Scope::peek_page`].
     pub(crate) fn has_at_least<R: Record>(
@@ -302,66 +294,6 @@ impl Request<'_> {
             cursor.clone_from(&last.cursor);
             page.into_iter().for_each(&mut visit);
         }
-    }
-
-    /// Returns the requested page of record names.
-    ///
-    /// # Errors
-    /// Fails if there are no records or the page token is invalid.
-    pub fn list<R: Record>(&self) -> Result<Reply, RequestError> {
-        self.list_filtered::<R>(None, |_| Ok(true))
-    }
-
-    /// Like `list`, within an optional group, and only for the records that pass `include`.
-    pub(crate) fn list_filtered<R: Record>(
-        &self,
-        group: Option<&str>,
-        include: impl Fn(&BackendRecord) -> Result<bool, RequestError>,
-    ) -> Result<Reply, RequestError> {
-        let view = self.context.view;
-        let prefix = self.key_prefix::<R>(group);
-        let (mut start, end) = range_of::<BackendRows>(&prefix);
-        let key_after =
-            |hash| successor(&key_of::<BackendRows>(&self.key_for_hash::<R>(group, hash)));
-        let after = self.page.start(NameHash::from_slice)?;
-        let is_first_page = after.is_none();
-        if let Some(name) = after {
-            start = key_after(name);
-        }
-
-        let limit = self.page.limit.clamp(1, PAGE_ROWS_MAX);
-        let rows = view.scan::<BackendRows>((start, end.clone()), limit)?;
-        let last = rows
-            .last()
-            .map(|row| row.key.member.unwrap_or(row.key.name));
-        let Some(last) = last else {
-            if is_first_page {
-                return Err(NOT_FOUND);
-            }
-            return Ok(Reply::default());
-        };
-
-        // A page of large records may be shorter than the limit, so check for another row.
-        let has_more = !view
-            .scan::<BackendRows>((key_after(last), end), 1)?
-            .is_empty();
-
-        let mut keys = Vec::with_capacity(rows.len());
-        for row in rows {
-            if include(&row.value)? {
-                keys.push(row.value.name);
-            }
-        }
-
-        Ok(Reply {
-            keys,
-            next_page: if has_more {
-                hex::encode(last.as_bytes())
-            } else {
-                String::new()
-            },
-            ..Reply::default()
-        })
     }
 }
 
@@ -480,6 +412,57 @@ mod tests {
             Some("INVALID_ARGUMENT")
         );
     }
+
+    #[test]
+    fn list_is_read_again_only_after_its_records_change() {
+        let mut cluster = TestCluster::new(4);
+        cluster.mount("a", ALL[0]);
+        let page = Page {
+            after: "",
+            limit: 9,
+        };
+        let change = |cluster: &mut TestCluster, change: fn(&mut Request<'_>)| {
+            run(cluster, page, |request| {
+                change(request);
+                Ok(())
+            })
+            .unwrap();
+        };
+        let list = |cluster: &mut TestCluster| {
+            let store = cluster.store.clone();
+            let listed = run(cluster, page, |request| {
+                store.take_scanned_rows();
+                let mut names = request.list::<Duration>()?.keys;
+                names.sort();
+                Ok((names.join(" "), store.take_scanned_rows()))
+            });
+            listed.unwrap()
+        };
+
+        change(&mut cluster, |request| {
+            request.put("a", &Duration::default()).unwrap()
+        });
+        assert_eq!(list(&mut cluster), ("a".into(), 1));
+        let earlier = cluster.store.clone();
+
+        change(&mut cluster, |request| {
+            request.put("other", &Timestamp::default()).unwrap()
+        });
+        assert_eq!(list(&mut cluster), ("a".into(), 0));
+
+        change(&mut cluster, |request| {
+            request.put("b", &Duration::default()).unwrap()
+        });
+        assert_eq!(list(&mut cluster), ("a b".into(), 2));
+
+        change(&mut cluster, |request| request.delete::<Duration>("a"));
+        assert_eq!(list(&mut cluster), ("b".into(), 1));
+
+        // A request can still hold an earlier state.
+        cluster.store = earlier;
+        assert_eq!(list(&mut cluster), ("a".into(), 1));
+    }
+
     #[test]
     fn groups_are_listed_and_deleted_independently() {
         let mut cluster = TestCluster::new(3);

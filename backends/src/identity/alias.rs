@@ -20,6 +20,10 @@ use crate::{
 };
 
 pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    request.cached_list("entity-alias/id", || read_page(request))
+}
+
+fn read_page(request: &Request<'_>) -> Result<Reply, RequestError> {
     list_with_details::<Entities>(request, |entity| {
         let describe = |alias: &AliasRecord| {
             Ok((

@@ -104,6 +104,10 @@ pub(super) fn merge(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 pub(super) fn list_ids(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    request.cached_list("entity/id", || read_id_page(request))
+}
+
+fn read_id_page(request: &Request<'_>) -> Result<Reply, RequestError> {
     let methods = mfa::method_ids(request)?;
 
     list_with_details::<Entities>(request, |entity| {
@@ -127,7 +131,9 @@ pub(super) fn list_ids(request: &mut Request<'_>) -> Result<Reply, RequestError>
 }
 
 pub(super) fn list_names(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    list_by::<Entities>(request, |entity| vec![entity.name])
+    request.cached_list("entity/name", || {
+        list_by::<Entities>(request, |entity| vec![entity.name])
+    })
 }
 
 fn reply(request: &Request<'_>, entity: Arc<EntityRecord>) -> Result<Reply, RequestError> {

@@ -84,14 +84,17 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 pub(super) fn list_ids(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    list_with_details::<Groups>(request, |group| {
-        let members = identity::direct_members(request.context.view, group.id)?;
-        let parents = identity::direct_groups(request.context, Member::Group(group.id))?;
+    request.cached_list("group/id", || read_id_page(request))
+}
 
+fn read_id_page(request: &Request<'_>) -> Result<Reply, RequestError> {
+    let view = request.context.view;
+
+    list_with_details::<Groups>(request, |group| {
         let mut details = json!({
             "name": group.name,
-            "num_member_entities": members.entities.len(),
-            "num_parent_groups": parents.len(),
+            "num_member_entities": identity::count_member_entities(view, group.id)?,
+            "num_parent_groups": identity::count_parent_groups(view, group.id)?,
         });
         if let Some(alias) = &group.alias {
             details["alias"] = alias::to_json(request, group.id, alias)?;
@@ -101,7 +104,9 @@ pub(super) fn list_ids(request: &mut Request<'_>) -> Result<Reply, RequestError>
 }
 
 pub(super) fn list_names(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    list_by::<Groups>(request, |group| vec![group.name])
+    request.cached_list("group/name", || {
+        list_by::<Groups>(request, |group| vec![group.name])
+    })
 }
 
 fn reply(scope: &Scope<'_>, group: &GroupRecord) -> Result<Reply, RequestError> {

@@ -16,6 +16,10 @@ use super::{
 use crate::{backend::Reply, errors::NOT_FOUND, request::Request};
 
 pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    request.cached_list("group-alias/id", || read_page(request))
+}
+
+fn read_page(request: &Request<'_>) -> Result<Reply, RequestError> {
     list_with_details::<Groups>(request, |group| match &group.alias {
         Some(alias) => {
             let details = to_json(request, group.id, alias)?;

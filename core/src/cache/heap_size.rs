@@ -10,7 +10,7 @@ use crate::{
         AliasOrigin, AliasRecord, EntityRecord, FormerAlias, GroupRecord, NamespaceRecord,
         TokenRecord,
     },
-    types::{AsWritten, EntityId, Meta, PolicyName, PolicySet},
+    types::{AsWritten, EntityId, Meta, MountId, PolicyName, PolicySet},
 };
 
 /// The size of an `Arc`'s two counters.
@@ -48,7 +48,7 @@ macro_rules! without_heap {
     )*};
 }
 
-without_heap!(bool, u8, u64, usize, AliasOrigin, EntityId);
+without_heap!(bool, u8, u64, usize, AliasOrigin, EntityId, MountId);
 
 impl HeapSize for String {
     fn heap_bytes(&self) -> usize {

@@ -1,5 +1,5 @@
-//! Caches of decoded rows, compiled policies and resolved groups. Each entry is checked against its
-//! source rows, so a lookup never returns stale data. Caching affects only performance.
+//! Caches of decoded rows, compiled policies, resolved groups and responses. Each entry is checked
+//! against its source rows, so a lookup never returns stale data. Caching affects only performance.
 
 #![expect(
     clippy::disallowed_types,
@@ -9,6 +9,7 @@
 mod derived;
 mod heap_size;
 mod private_keys;
+mod responses;
 mod rows;
 mod sized_lru;
 
@@ -17,6 +18,7 @@ use std::sync::Arc;
 pub(crate) use derived::DerivedCache;
 pub(crate) use heap_size::{HeapSize, allocation_bytes};
 pub use private_keys::PrivateKeyCache;
+pub use responses::ResponseCache;
 pub(crate) use rows::DecodedToken;
 pub use rows::SingletonCache;
 use rows::{RowCache, TokenCache};
@@ -68,12 +70,14 @@ pub struct Cache {
     pub mfa_enforcements: SingletonCache<MfaEnforcements>,
     /// Parsed private keys.
     pub private_keys: PrivateKeyCache,
+    /// Pages of lists, and CRLs.
+    pub responses: ResponseCache,
 }
 
 impl Cache {
     /// Returns the name and the usage of each cache that has a size limit, and resets the counts of
     /// misses.
-    pub fn take_usage(&self) -> [(&'static str, CacheUsage); 10] {
+    pub fn take_usage(&self) -> [(&'static str, CacheUsage); 11] {
         [
             ("tokens", self.tokens.take_usage()),
             ("entities", self.entities.take_usage()),
@@ -85,6 +89,7 @@ impl Cache {
             ("namespaces", self.namespaces.take_usage()),
             ("mounts", self.mounts.take_usage()),
             ("mfa_enforcements", self.mfa_enforcements.take_usage()),
+            ("responses", self.responses.take_usage()),
         ]
     }
 }
@@ -103,6 +108,7 @@ impl Default for Cache {
             lease_quotas: SingletonCache::default(),
             mfa_enforcements: SingletonCache::default(),
             private_keys: PrivateKeyCache::default(),
+            responses: ResponseCache::default(),
             audited_headers: SingletonCache::default(),
         }
     }

@@ -176,7 +176,11 @@ mod tests {
     use super::*;
     use crate::{
         barrier::{Barrier, Keyring},
-        state::{Store, StoreError, StoredRecord, TokenTuning, TokenTunings, Txn},
+        cache::DerivedCache,
+        state::{
+            Entities, RangeRevisions, Store, StoreError, StoredRecord, TokenTuning, TokenTunings,
+            Txn,
+        },
         testing::{MemoryStore, TestRandom},
         types::{Ttl, UnixMillis},
     };
@@ -205,6 +209,33 @@ mod tests {
         fn committed_revision(&self) -> u64 {
             self.revision() - 1
         }
+
+        fn range_revisions(&self) -> Option<&RangeRevisions> {
+            self.0.range_revisions()
+        }
+    }
+
+    #[test]
+    fn value_from_a_range_is_not_shared_with_uncommitted_writes() {
+        let keyring = Keyring::generate(UnixMillis::new(0), &mut TestRandom::new(1));
+        let barrier = Barrier::new(&keyring).unwrap();
+        let cache = DerivedCache::<u8, u64>::new(1 << 20);
+        let get = |store: &dyn Store, computed| {
+            let view = View::root(store, &barrier);
+            let range = view.range_of::<Entities>(&[]);
+            let compute = || view.scan::<Entities>(range.clone(), 1).map(|_| computed);
+
+            let value = cache.get(&view, 0, |_| true, compute).unwrap();
+            assert_eq!(view.into_reads().ranges, [range]);
+            value
+        };
+
+        let mut committed = MemoryStore::default();
+        committed.skip_revisions(1);
+        let uncommitted = LastUncommitted(committed.clone());
+
+        assert_eq!([get(&uncommitted, 1), get(&committed, 2)], [1, 2]);
+        assert_eq!([get(&uncommitted, 3), get(&committed, 4)], [3, 2]);
     }
 
     #[test]

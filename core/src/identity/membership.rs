@@ -102,6 +102,27 @@ pub fn direct_members(view: &View<'_>, group: GroupId) -> Result<DirectMembers, 
     scan_members(view, group.as_bytes())
 }
 
+/// Returns the number of entities that are direct members of a group. It reads them only if the store
+/// has no [count](crate::state::GroupSizes).
+///
+/// # Errors
+/// Fails if storage cannot be read.
+pub fn count_member_entities(view: &View<'_>, group: GroupId) -> Result<usize, ReadError> {
+    match view.group_size(group) {
+        Some(count) => Ok(count),
+        None => Ok(direct_members(view, group)?.entities.len()),
+    }
+}
+
+/// Returns the number of groups that have `group` as a direct member, without reading them.
+///
+/// # Errors
+/// Fails if storage cannot be read.
+pub fn count_parent_groups(view: &View<'_>, group: GroupId) -> Result<usize, ReadError> {
+    // A group has no stale rows: its parents are internal, and deleting one removes all its rows.
+    stored_count(view, Member::Group(group))
+}
+
 /// Returns a group's direct subgroups, without reading its entities.
 pub(super) fn subgroups(view: &View<'_>, group: GroupId) -> Result<Vec<GroupId>, ReadError> {
     Ok(scan_members(view, &GroupMembers::subgroups_prefix(group))?.groups)

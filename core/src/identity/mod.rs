@@ -47,7 +47,9 @@ pub use group::{GroupChange, GroupLookup, WrittenGroup, delete_group, find_group
 pub use group_alias::{GroupAliasChange, delete_group_alias, write_group_alias};
 pub(crate) use lineage::later_entities;
 pub use lineage::{EarlierEntity, Lineage, Succession, lineage};
-pub use membership::{DirectMembers, direct_groups, direct_members};
+pub use membership::{
+    DirectMembers, count_member_entities, count_parent_groups, direct_groups, direct_members,
+};
 pub use merge::merge;
 pub use other_case::{SpellingSearch, find_enforced_spelling, fold_case};
 pub use resolve::ResolvedEntity;

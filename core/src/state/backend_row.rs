@@ -60,6 +60,23 @@ pub struct BackendRecord {
     pub data: Secret<Vec<u8>>,
 }
 
+/// The fields of [`proto::BackendRow`] other than its data.
+#[derive(Message)]
+struct NameOnly {
+    #[prost(uint32, tag = 1)]
+    format: u32,
+    #[prost(string, tag = 2)]
+    name: String,
+}
+
+impl BackendRows {
+    /// Like [`Table::decode`], but returns only the record's name, and does not copy its data.
+    pub fn decode_name(bytes: &[u8]) -> Option<String> {
+        let plain = NameOnly::decode(bytes).ok()?;
+        known_format(plain.format).then_some(plain.name)
+    }
+}
+
 impl Table for BackendRows {
     const ID: u8 = 71;
     const NAME: &'static str = "backend row";

@@ -2,15 +2,22 @@
 //!
 //! Authorizing one request can depend on hundreds of policies and groups. They rarely change, so each
 //! state carries [`AccessRevisions`], and those rows are read again only when the revisions differ.
+//! A range is never read again: its [`RangeRevisions`](super::RangeRevisions) decide.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+};
+
+use bytes::Bytes;
 
 use super::{
     Entities, Groups, KeyParts, MembershipCounts, Mounts, NamespaceNames, Namespaces, Policies,
     Store, StoreError, TAG, Table,
     membership::{ENTITY, GROUP},
+    range_revisions::partition_for_range,
     read_set::KeyList,
-    table::overlaps_scoped_rows,
+    table::{overlaps_scoped_rows, prefix_range},
 };
 use crate::cache::HeapSize;
 
@@ -105,12 +112,14 @@ impl AccessRevisions {
     }
 }
 
-/// The keys of some rows, present or absent, with their revisions in one state.
+/// The keys of some rows, present or absent, and some ranges, with their revisions in one state.
 pub(crate) struct Dependencies {
     /// Ordered by class.
     keys: KeyList,
     revisions: Vec<u64>,
     classes: [ClassRows; 3],
+    /// The key prefix of each partition that contains one of the ranges, and when it last changed.
+    partitions: Vec<(Vec<u8>, u64)>,
 }
 
 /// The dependencies of one class.
@@ -122,11 +131,17 @@ struct ClassRows {
 }
 
 impl Dependencies {
-    /// Reads the revisions of `keys`. Returns `None` if one is not committed.
+    /// Reads the revisions of `keys` and `ranges`. Returns `None` if one may not be committed, or if
+    /// the store does not track a range.
     pub(super) fn read(
         store: &dyn Store,
         mut keys: Vec<&[u8]>,
+        ranges: &[(Bytes, Bytes)],
     ) -> Result<Option<Self>, StoreError> {
+        let Some(partitions) = read_partitions(store, ranges) else {
+            return Ok(None);
+        };
+
         keys.sort_by_cached_key(|key| (RowClass::for_key(key), *key));
         keys.dedup();
 
@@ -153,11 +168,18 @@ impl Dependencies {
             keys: KeyList::from_keys(&keys),
             revisions,
             classes,
+            partitions,
         }))
     }
 
     /// Returns whether every row has the same revision in `store`.
     pub(super) fn are_unchanged(&self, store: &dyn Store) -> Result<bool, StoreError> {
+        for (partition, revision) in &self.partitions {
+            if partition_revision(store, partition) != Some(*revision) {
+                return Ok(false);
+            }
+        }
+
         let mut end = 0;
 
         for rows in self.classes.iter().filter(|rows| rows.count > 0) {
@@ -186,11 +208,37 @@ impl Dependencies {
     pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.keys.iter_from(0)
     }
+
+    /// Returns the ranges, each widened to its partition.
+    pub(super) fn ranges(&self) -> impl Iterator<Item = (Bytes, Bytes)> {
+        let partitions = self.partitions.iter();
+        partitions.map(|(partition, _)| prefix_range(partition.clone()))
+    }
+}
+
+/// Returns the partitions that contain `ranges` with their revisions, if all are known.
+fn read_partitions(store: &dyn Store, ranges: &[(Bytes, Bytes)]) -> Option<Vec<(Vec<u8>, u64)>> {
+    let partitions: BTreeSet<_> = ranges
+        .iter()
+        .map(|(start, end)| partition_for_range(start, end))
+        .collect::<Option<_>>()?;
+
+    partitions
+        .into_iter()
+        .map(|partition| Some((partition.to_vec(), partition_revision(store, partition)?)))
+        .collect()
+}
+
+/// Returns a revision after which a partition has not changed. None is known for a state with
+/// uncommitted writes.
+fn partition_revision(store: &dyn Store, partition: &[u8]) -> Option<u64> {
+    let revisions = store.range_revisions()?;
+    (store.revision() == store.committed_revision()).then(|| revisions.unchanged_since(partition))
 }
 
 impl HeapSize for Dependencies {
     fn heap_bytes(&self) -> usize {
-        self.keys.heap_bytes() + self.revisions.heap_bytes()
+        self.keys.heap_bytes() + self.revisions.heap_bytes() + self.partitions.heap_bytes()
     }
 }
 

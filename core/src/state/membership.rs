@@ -123,6 +123,11 @@ impl Table for MembershipCounts {
 pub enum GroupMembers {}
 
 impl GroupMembers {
+    /// Returns the key prefix of a group's entities.
+    pub(crate) fn entities_prefix(group: GroupId) -> Vec<u8> {
+        [&group.as_bytes()[..], &[ENTITY]].concat()
+    }
+
     /// Returns the key prefix of a group's subgroups.
     pub(crate) fn subgroups_prefix(group: GroupId) -> Vec<u8> {
         [&group.as_bytes()[..], &[GROUP]].concat()

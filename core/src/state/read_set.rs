@@ -110,6 +110,7 @@ impl ReadLog {
     }
 
     pub fn add_shared(&mut self, dependencies: Arc<Dependencies>) {
+        self.ranges.extend(dependencies.ranges());
         self.shared.push(dependencies);
     }
 
@@ -140,16 +141,20 @@ impl ReadLog {
         self.valid_until = mark.valid_until;
     }
 
-    /// Returns the keys that were read since `mark`, or `None` if a range was read too.
-    pub fn keys_since(&self, mark: ReadMark) -> Option<Vec<&[u8]>> {
+    /// Returns the keys that were read since `mark`.
+    pub fn keys_since(&self, mark: ReadMark) -> Vec<&[u8]> {
         let shared = self
             .shared
             .iter()
             .skip(mark.shared)
             .flat_map(|rows| rows.keys());
-        let keys = self.keys.iter_from(mark.keys).chain(shared);
 
-        (self.ranges.len() == mark.ranges).then(|| keys.collect())
+        self.keys.iter_from(mark.keys).chain(shared).collect()
+    }
+
+    /// Returns the ranges that were read since `mark`.
+    pub fn ranges_since(&self, mark: ReadMark) -> &[(Bytes, Bytes)] {
+        self.ranges.get(mark.ranges..).unwrap_or_default()
     }
 
     /// Returns the read set with a separate allocation for each key, so that a key can be stored

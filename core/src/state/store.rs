@@ -5,7 +5,7 @@ use std::error::Error;
 
 use bytes::Bytes;
 
-use super::AccessRevisions;
+use super::{AccessRevisions, GroupSizes, RangeRevisions};
 use crate::types::{ClusterVersion, UnixMillis};
 
 /// A raw stored record.
@@ -62,6 +62,17 @@ pub trait Store: Send + Sync {
     /// Returns when the committed policies, groups and entities last changed, if the store tracks
     /// that.
     fn access_revisions(&self) -> Option<AccessRevisions> {
+        None
+    }
+
+    /// Returns when the committed rows behind cached lists last changed, if the store tracks that.
+    fn range_revisions(&self) -> Option<&RangeRevisions> {
+        None
+    }
+
+    /// Returns the number of entities in each group, if the store tracks that. Memberships are never
+    /// readable before they commit, so the counts also describe a state with uncommitted writes.
+    fn group_sizes(&self) -> Option<&GroupSizes> {
         None
     }
 

@@ -85,6 +85,11 @@ impl<'a> KeyParts<'a> {
     }
 }
 
+/// Returns the start of a storage key, up to and including its table ID. `parts` must be its parts.
+pub(super) fn table_prefix<'a>(storage_key: &'a [u8], parts: KeyParts<'_>) -> &'a [u8] {
+    &storage_key[..storage_key.len() - parts.key.len()]
+}
+
 /// Returns the storage key of a row in a shared table. For a scoped table, see [`super::View::key_of`].
 pub fn key_of<T: SharedTable>(key: &T::Key) -> Bytes {
     key_in::<T>(NamespaceId::ROOT, key)
@@ -157,14 +162,14 @@ pub(super) fn overlaps_scoped_rows(start: &[u8], end: &[u8]) -> bool {
     start < &[TAG, SCOPED + 1][..] && &[TAG, SCOPED][..] < end
 }
 
-fn prefix_range(start: Vec<u8>) -> (Bytes, Bytes) {
+pub(super) fn prefix_range(start: Vec<u8>) -> (Bytes, Bytes) {
     let end = after_prefix(&start);
     (start.into(), end.into())
 }
 
 /// Returns the smallest key greater than all keys that begin with `prefix`. One always exists,
 /// because the prefix begins with [`TAG`].
-fn after_prefix(prefix: &[u8]) -> Vec<u8> {
+pub(super) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
         if last < u8::MAX {

@@ -14,13 +14,13 @@ use std::{
 use bytes::Bytes;
 
 use super::{
-    Dependencies, Row, SharedTable, Store, StoreError, StoredRecord, Table, key_of,
+    Dependencies, GroupMembers, Row, SharedTable, Store, StoreError, StoredRecord, Table, key_of,
     read_set::{ReadLog, ReadMark, ViewReadSet},
     table::{associated_data, key_in, range_in, read_key_in},
 };
 use crate::{
     barrier::{Barrier, BarrierError, NameChain},
-    types::{Namespace, UnixMillis},
+    types::{GroupId, Namespace, UnixMillis},
 };
 
 /// An error from reading a row.
@@ -204,15 +204,18 @@ impl<'a> View<'a> {
     }
 
     /// Returns the rows that were read since `mark`. Returns `None` if a value that was computed from
-    /// them must not be cached, because one is uncommitted or a range was read.
+    /// them must not be cached, because one is uncommitted or an untracked range was read.
     pub(crate) fn dependencies_since(
         &self,
         mark: ReadMark,
     ) -> Result<Option<Dependencies>, ReadError> {
-        match self.reads.borrow().keys_since(mark) {
-            Some(keys) => Ok(Dependencies::read(self.store, keys)?),
-            None => Ok(None),
-        }
+        let reads = self.reads.borrow();
+        let ranges = reads.ranges_since(mark);
+        Ok(Dependencies::read(
+            self.store,
+            reads.keys_since(mark),
+            ranges,
+        )?)
     }
 
     /// Returns whether the rows have the same revisions in this view. If so, they enter the read
@@ -301,20 +304,61 @@ impl<'a> View<'a> {
         self.reads.borrow_mut().add_storage_key(key);
     }
 
+    /// Like [`Self::depend_on`], for the rows from `start` (inclusive) to `end` (exclusive).
+    pub fn depend_on_range(&self, (start, end): (Bytes, Bytes)) {
+        self.reads.borrow_mut().add_range(start, end);
+    }
+
+    /// Returns the number of a group's member entities, if the store has counted them. Their rows
+    /// enter the read set without being read.
+    pub(crate) fn group_size(&self, group: GroupId) -> Option<usize> {
+        let range = self.range_of::<GroupMembers>(&GroupMembers::entities_prefix(group));
+        let size = self.store.group_sizes()?.get(&range.0)?;
+
+        self.depend_on_range(range);
+        Some(size)
+    }
+
     /// Reads the first `limit` rows from `start` (inclusive) to `end` (exclusive), or fewer if they
     /// are large. If the limit is reached, only the range up to the last row enters the read set.
     pub fn scan<T: Table>(
         &self,
-        (start, end): (Bytes, Bytes),
+        range: (Bytes, Bytes),
         limit: usize,
     ) -> Result<Vec<Row<T>>, ReadError> {
+        self.decode_rows(self.scan_stored(range, limit)?)
+    }
+
+    /// Like [`Self::scan`], but decodes each value with `decode`, which may skip unneeded fields.
+    pub fn scan_with<T: Table, V>(
+        &self,
+        range: (Bytes, Bytes),
+        limit: usize,
+        decode: impl Fn(&[u8]) -> Option<V>,
+    ) -> Result<Vec<(T::Key, V)>, ReadError> {
+        let found = self.scan_stored(range, limit)?;
+
+        let rows = found.iter().map(|(storage_key, stored)| {
+            let key = read_key_in::<T>(self.namespace.id(), storage_key);
+            let key = key.ok_or(ReadError::Malformed { table: T::NAME })?;
+            let value = decode_value::<T, V>(self.barrier, storage_key, stored, &decode)?;
+            Ok((key, value))
+        });
+        rows.collect()
+    }
+
+    fn scan_stored(
+        &self,
+        (start, end): (Bytes, Bytes),
+        limit: usize,
+    ) -> Result<Vec<(Bytes, StoredRecord)>, ReadError> {
         let found = self.store.scan(&start, &end, limit)?;
         let read_to = match found.last() {
             Some((last, _)) if found.len() >= limit => successor(last),
             _ => end,
         };
         self.reads.borrow_mut().add_range(start, read_to);
-        self.decode_rows(found)
+        Ok(found)
     }
 
     /// Returns the key of a page's last row if another row follows before `end`. A short page does
@@ -416,15 +460,30 @@ pub(super) fn decode_row<T: Table>(
     storage_key: &[u8],
     stored: &StoredRecord,
 ) -> Result<Row<T>, ReadError> {
+    Ok(Row {
+        key,
+        value: decode_value::<T, _>(barrier, storage_key, stored, T::decode)?,
+        create_revision: stored.create_revision,
+        mod_revision: stored.mod_revision,
+    })
+}
+
+/// Decrypts a stored row of table `T`, and decodes its value with `decode`.
+fn decode_value<T: Table, V>(
+    barrier: &Barrier,
+    storage_key: &[u8],
+    stored: &StoredRecord,
+    decode: impl FnOnce(&[u8]) -> Option<V>,
+) -> Result<V, ReadError> {
     let value = if T::ENCRYPTED {
         let decrypted = barrier.open(associated_data::<T>(storage_key), &stored.value);
         let decrypted = decrypted.map_err(|source| ReadError::Barrier {
             table: T::NAME,
             source,
         })?;
-        T::decode(&decrypted)
+        decode(&decrypted)
     } else {
-        T::decode(&stored.value)
+        decode(&stored.value)
     };
 
     let malformed = ReadError::Malformed { table: T::NAME };
@@ -433,12 +492,7 @@ pub(super) fn decode_row<T: Table>(
         return Err(malformed);
     }
 
-    Ok(Row {
-        key,
-        value: value.ok_or(malformed)?,
-        create_revision: stored.create_revision,
-        mod_revision: stored.mod_revision,
-    })
+    value.ok_or(malformed)
 }
 
 /// Reads a row of an unencrypted table. These are the only rows that a sealed node can read.

@@ -62,7 +62,7 @@ impl Txn {
 mod tests {
     use super::*;
     use crate::state::{
-        AuditedHeaders, EntityTombstones, Keyrings, Mounts, OrphanMarkers, Policies,
+        AuditedHeaders, EntityTombstones, GroupMembers, Keyrings, Mounts, OrphanMarkers, Policies,
         PrefixTombstones, RateLimits, TokenPathTombstones, Tombstones, range_of,
     };
 
@@ -71,6 +71,7 @@ mod tests {
         for table in [
             AuditedHeaders::ID,
             EntityTombstones::ID,
+            GroupMembers::ID,
             Keyrings::ID,
             Mounts::ID,
             OrphanMarkers::ID,

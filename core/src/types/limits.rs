@@ -133,6 +133,8 @@ pub const MEMBERSHIP_CACHE_BYTES_MAX: usize = 48 << 20;
 pub const TOKEN_CACHE_BYTES_MAX: usize = 16 << 20;
 /// Maximum memory of the parsed private keys. It fits about 1,700 RSA-2048 keys.
 pub const PRIVATE_KEY_CACHE_BYTES_MAX: usize = 16 << 20;
+/// Maximum memory of the cached lists and CRLs.
+pub const RESPONSE_CACHE_BYTES_MAX: usize = 32 << 20;
 /// Maximum memory of the compiled policies. It fits about 250,000 rules.
 pub const POLICY_CACHE_BYTES_MAX: usize = 128 << 20;
 /// Maximum memory of the cached ACLs, which includes the templated rules of each entity.

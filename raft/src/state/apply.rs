@@ -152,6 +152,8 @@ async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::R
         };
         inner.observer.applied(applied, &mut derived);
     }
+    let changes = Vec::from_iter(effects.iter().map(|effect| &effect.changes[..]));
+    inner.observer.written(&current, &changes, &mut derived);
     pause_point("apply notified the observer").await;
 
     view.set_derived(derived);

@@ -80,6 +80,11 @@ pub trait ApplyObserver: Send + Sync + 'static {
     /// replaced if the entry changes it. Runs on the apply task, so it must be fast.
     fn applied(&self, applied: AppliedBatch<'_>, derived: &mut Derived);
 
+    /// Called once per RocksDB write, after [`Self::applied`] for each of its entries. `before` is the
+    /// state before the write, and `changes` has the changes of each entry. Use it for a derived
+    /// value that depends on the rows that were replaced.
+    fn written(&self, _before: &View, _changes: &[&[Change]], _derived: &mut Derived) {}
+
     /// Called after a snapshot install or restore, when anything may have changed, and before the
     /// applied index is published. Until it returns, only `state` can open views of the new state;
     /// that handle must not be retained. Returns the value for the new state. May read from disk.

@@ -10,16 +10,19 @@
 //! reader's view, but never behind it. Each of them tolerates that: a newer keyring has all earlier
 //! keys, and the rest compare the notified revision with the view's.
 
-use std::sync::Arc;
+use std::{any::Any, sync::Arc};
 
 use tenure_core::{
     state::{
-        AccessRevisions, CleanupQueue, CredentialQueue, DeletionQueue, Namespaces, QueueIndex,
-        TimeIndex,
+        AccessRevisions, CleanupQueue, CredentialQueue, DeletionQueue, GroupSizes, KeyChange,
+        Namespaces, QueueIndex, RangeRevisions, TimeIndex,
     },
     token::Revocations,
 };
-use tenure_raft::state::{AppliedBatch, ApplyObserver, Change, Derived, State};
+use tenure_raft::{
+    state::{AppliedBatch, ApplyObserver, Change, Derived, State},
+    view::View,
+};
 
 use super::{ExpirationWakeup, Keys, RateLimiter, RecordChanges, StateView, WatchIndex};
 
@@ -28,6 +31,9 @@ use super::{ExpirationWakeup, Keys, RateLimiter, RecordChanges, StateView, Watch
 pub(super) struct DerivedState {
     pub revocations: Arc<Revocations>,
     pub access_revisions: AccessRevisions,
+    pub range_revisions: RangeRevisions,
+    /// `None` if the memberships could not be read. Lists of groups then read them.
+    pub group_sizes: Option<GroupSizes>,
     pub queues: QueueIndex,
     /// Whether a namespace has existed since the state was loaded.
     pub may_have_namespaces: bool,
@@ -68,11 +74,15 @@ impl StateObserver {
             match change {
                 Change::Put { key, .. } | Change::Delete { key, .. } => {
                     after.access_revisions.record_key(key, applied.revision);
+                    after.range_revisions.record_key(key, applied.revision);
                     affects_revocations |= Revocations::tracks_key(key);
                 }
                 Change::DeleteRange { start, end, .. } => {
                     after
                         .access_revisions
+                        .record_range(start, end, applied.revision);
+                    after
+                        .range_revisions
                         .record_range(start, end, applied.revision);
                     affects_revocations |= Revocations::tracks_range(start, end);
                 }
@@ -94,6 +104,20 @@ impl StateObserver {
 
         after
     }
+}
+
+fn key_change(change: &Change) -> KeyChange<'_> {
+    match change {
+        Change::Put { key, .. } => KeyChange::Put(key),
+        Change::Delete { key, .. } => KeyChange::Delete(key),
+        Change::DeleteRange { start, end, .. } => KeyChange::DeleteRange(start, end),
+    }
+}
+
+fn load_group_sizes(state: &StateView) -> Option<GroupSizes> {
+    GroupSizes::load(state)
+        .inspect_err(|error| tracing::warn!(%error, "failed to count the members of groups"))
+        .ok()
 }
 
 impl ApplyObserver for StateObserver {
@@ -135,6 +159,23 @@ impl ApplyObserver for StateObserver {
         }
     }
 
+    fn written(&self, before: &View, changes: &[&[Change]], derived: &mut Derived) {
+        let changes = changes.iter().copied().flatten().map(key_change);
+
+        if changes.clone().any(GroupSizes::tracks)
+            && let Some(state) = derived
+                .as_deref()
+                .and_then(<dyn Any + Send + Sync>::downcast_ref::<DerivedState>)
+            && let Some(sizes) = &state.group_sizes
+        {
+            let sizes = sizes.after(&StateView(before.clone()), changes);
+            *derived = Some(Arc::new(DerivedState {
+                group_sizes: Some(sizes),
+                ..state.clone()
+            }));
+        }
+    }
+
     fn reset(&self, state: &State) -> Derived {
         let loaded = state
             .view()
@@ -149,6 +190,8 @@ impl ApplyObserver for StateObserver {
                 Ok(DerivedState {
                     revocations: Arc::new(revocations),
                     access_revisions: AccessRevisions::new(state.0.revision()),
+                    range_revisions: RangeRevisions::new(state.0.revision()),
+                    group_sizes: load_group_sizes(&state),
                     queues: QueueIndex::default(),
                     may_have_namespaces: Namespaces::exist_in(&state).unwrap_or(true),
                 })

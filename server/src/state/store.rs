@@ -9,7 +9,8 @@ use tenure_core::{
     barrier::{Barrier, BarrierError},
     cluster_version::ClusterVersion,
     state::{
-        AccessRevisions, Op, QueueIndex, Store, StoreError, StoredRecord, Txn, Urgency, ViewReadSet,
+        AccessRevisions, GroupSizes, Op, QueueIndex, RangeRevisions, Store, StoreError,
+        StoredRecord, Txn, Urgency, ViewReadSet,
     },
     token::Revocations,
     types::UnixMillis,
@@ -41,6 +42,12 @@ impl StateView {
             .derived::<DerivedState>()
             .map(|derived| Arc::clone(&derived.revocations));
         revocations.ok_or_else(|| Error::internal("the state has no index of revocations"))
+    }
+
+    /// Returns what was published with the applied state, unless that state was replaced. Its
+    /// revisions can recur in its successor.
+    fn derived(&self) -> Option<&DerivedState> {
+        self.0.derived().filter(|_| !self.0.is_replaced())
     }
 
     /// Returns the queue index, if it covers the range and describes exactly this view.
@@ -109,12 +116,15 @@ impl Store for StateView {
     }
 
     fn access_revisions(&self) -> Option<AccessRevisions> {
-        // The revisions of a replaced state can recur in its successor.
-        let derived = self
-            .0
-            .derived::<DerivedState>()
-            .filter(|_| !self.0.is_replaced());
-        derived.map(|derived| derived.access_revisions)
+        Some(self.derived()?.access_revisions)
+    }
+
+    fn range_revisions(&self) -> Option<&RangeRevisions> {
+        Some(&self.derived()?.range_revisions)
+    }
+
+    fn group_sizes(&self) -> Option<&GroupSizes> {
+        self.derived()?.group_sizes.as_ref()
     }
 
     fn committed_time(&self) -> UnixMillis {

@@ -1,11 +1,12 @@
 //! Identity groups on a real cluster: a change on the active node applies at once to the tokens and
-//! watches that a standby serves.
+//! watches that a standby serves, and to its lists.
 
 use serde_json::{Value, json};
 use tenure_client::Secret;
 
 use crate::engines::kv_watch::{WATCHER_POLICY, expect_failure, mount_kv, open};
 use crate::http_client::{Http, HttpResponse};
+use crate::operations::backup::{restore, save};
 use crate::{TestResult, run, stable_cluster};
 
 const SECRET: &str = "kv/data/app/a";
@@ -63,5 +64,59 @@ fn losing_a_group_ends_reads_and_watches_on_a_standby() {
             expect_failure(&mut watch, "PERMISSION_DENIED").await?;
         }
         Ok(())
+    });
+}
+
+/// Checks the listed size of the group `id` twice, so that the second list comes from the cache.
+async fn expect_members(http: &mut Http, id: &str, count: usize) -> TestResult {
+    for _ in 0..2 {
+        let list = http.request("LIST", "identity/group/id", "").await?.must_be(200)?;
+        let listed = &list.json()["data"]["key_info"][id]["num_member_entities"];
+        ensure!(*listed == count, "expected {count} members: {}", list.body);
+    }
+    Ok(())
+}
+
+#[test]
+fn listed_member_count_follows_changes_a_restart_and_a_restore() {
+    run(async |scenario| {
+        let mut cluster = stable_cluster(scenario).await?;
+        let (standby, root) = (cluster.standby().await?, cluster.root());
+        let active = cluster.wait_active().await?;
+        let admin = &mut Http::connect(&cluster, active, root.expose()).await?;
+        post(admin, "sys/namespaces/shop", json!({}), 200).await?;
+        admin.in_namespace("shop");
+
+        let mut ids = Vec::new();
+        for _ in 0..4 {
+            ids.push(post(admin, "identity/entity", json!({}), 200).await?.text("/data/id")?);
+        }
+        let members = json!({ "member_entity_ids": ids });
+        let team = post(admin, "identity/group/name/team", members, 200).await?.text("/data/id")?;
+
+        let reader = &mut Http::connect(&cluster, standby, root.expose()).await?;
+        expect_members(reader.in_namespace("shop"), &team, 4).await?;
+        let snapshot = save(&cluster.client()?).await?;
+
+        admin
+            .request("DELETE", &format!("identity/entity/id/{}", ids[0]), "")
+            .await?
+            .must_be(204)?;
+        expect_members(reader, &team, 3).await?;
+
+        cluster.restart(standby).await?;
+        cluster.unseal(standby).await?;
+        cluster.wait_converged().await?;
+        reader.reconnect().await?;
+        expect_members(reader, &team, 3).await?;
+
+        let members = json!({ "member_entity_ids": [ids[1]] });
+        post(admin, "identity/group/name/team", members, 204).await?;
+        expect_members(reader, &team, 1).await?;
+
+        restore(&cluster.client()?, &snapshot, false).await?;
+        cluster.wait_converged().await?;
+        expect_members(reader, &team, 4).await?;
+        expect_members(admin, &team, 4).await
     });
 }

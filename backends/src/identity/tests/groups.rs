@@ -1,5 +1,7 @@
 //! Tests of the endpoints for groups, group aliases and merging.
 
+use tenure_core::token::Revocations;
+
 use super::*;
 
 /// Creates an entity, group or alias, and returns its ID.
@@ -185,4 +187,87 @@ fn merged_entity_is_listed_and_gone() {
     let expected = json!({"merged_entity_ids": [bob], "policies": ["a"]});
     assert_has(&cluster.read("identity/entity/name/ann").unwrap(), expected);
     assert_eq!(cluster.list("identity/entity/id").unwrap(), [ann]);
+}
+
+/// Returns the `key_info` of an ID in a list, and the number of rows that the list has scanned.
+fn listed(cluster: &mut TestCluster, kind: &str, id: &str) -> (Value, usize) {
+    cluster.store.take_scanned_rows();
+    let reply = cluster.request(&format!("identity/{kind}/id"), TestRequest::List("", 100));
+
+    let details = reply.unwrap().key_info[id].parse().unwrap();
+    let scanned = cluster.store.take_scanned_rows();
+
+    // The test cluster also loads the revocations after each request.
+    Revocations::load(&cluster.store).unwrap();
+    (details, scanned - cluster.store.take_scanned_rows())
+}
+
+#[test]
+fn group_list_has_current_counts_and_reads_no_members() {
+    for mut cluster in [TestCluster::new(5), TestCluster::in_tenant(5)] {
+        let cluster = &mut cluster;
+        let ids = [(); 10].map(|()| create(cluster, "entity", json!({})));
+        let team = create(
+            cluster,
+            "group/name/team",
+            json!({"member_entity_ids": ids}),
+        );
+        let counts = |cluster: &mut TestCluster| {
+            let (details, rows) = listed(cluster, "group", &team);
+            let count = |field: &str| details[field].as_u64().unwrap();
+            (
+                count("num_member_entities"),
+                count("num_parent_groups"),
+                rows,
+            )
+        };
+        assert_eq!(counts(cluster), (10, 0, 1));
+        assert_eq!(counts(cluster), (10, 0, 0));
+
+        // Neither of these changes writes the group's record.
+        let path = format!("identity/entity/id/{}", ids[0]);
+        cluster.delete(&path).unwrap();
+        assert_eq!(counts(cluster), (9, 0, 1));
+
+        let merge = json!({"from_entity_ids": ids[1..3], "to_entity_id": ids[3]});
+        cluster.write("identity/entity/merge", merge).unwrap();
+        assert_eq!(counts(cluster), (7, 0, 1));
+
+        create(cluster, "group/name/top", json!({"member_group_ids": team}));
+        assert_eq!(counts(cluster), (7, 1, 2));
+
+        cluster.delete("identity/group/name/top").unwrap();
+        assert_eq!(counts(cluster), (7, 0, 1));
+    }
+}
+
+#[test]
+fn entity_list_is_read_again_only_after_its_details_change() {
+    let (mut cluster, mount) = cluster_with_user(6);
+    let cluster = &mut cluster;
+    let ann = create(cluster, "entity/name/ann", json!({}));
+    assert_eq!(listed(cluster, "entity", &ann).1, 1);
+
+    create(cluster, "group", json!({}));
+    assert_eq!(listed(cluster, "entity", &ann).1, 0);
+
+    let alias = json!({"name": "ann", "mount_accessor": mount, "canonical_id": ann});
+    create(cluster, "entity-alias", alias);
+    let (details, _) = listed(cluster, "entity", &ann);
+    assert_eq!(details["aliases"][0]["mount_path"], "auth/up/");
+
+    let method = json!({"issuer": "shop", "method_name": "app"});
+    let method = cluster.write("identity/mfa/method/totp", method).unwrap();
+    assert_eq!(
+        listed(cluster, "entity", &ann).0["mfa_method_ids"],
+        json!([])
+    );
+
+    cluster.enroll_only_entity();
+    let (details, _) = listed(cluster, "entity", &ann);
+    assert_eq!(details["mfa_method_ids"], json!([method["method_id"]]));
+
+    cluster.delete_mount("auth/up");
+    let (details, _) = listed(cluster, "entity", &ann);
+    assert_eq!(details["aliases"][0]["mount_path"], "");
 }

@@ -11,6 +11,7 @@ use super::{
             self, CrlKind,
             CrlKind::{Complete, Delta},
         },
+        crl_cache,
     },
     serial::Serial,
     store::{Config, DEFAULT, Issuer, NO_SUCH_ISSUER, StoredCertificate},
@@ -291,7 +292,7 @@ fn default_crl(
     let Some(issuer) = default_issuer(request, &config, format)? else {
         return Ok(no_content(CRL_DER));
     };
-    let der = crl::fetch(request, &config, &issuer, kind)?;
+    let der = crl_cache::fetch(request, &issuer.id, kind)?;
     Ok(match format {
         Der => Reply::raw(CRL_DER, der),
         Pem => Reply::raw(CRL_PEM, pem::encode(crl::PEM_LABEL, &der).into_bytes()),
@@ -306,7 +307,7 @@ fn issuer_crl(
 ) -> Result<Reply, RequestError> {
     let config = Config::load(request)?;
     let issuer = issuer_in_path(request, &config)?;
-    let der = crl::fetch(request, &config, &issuer, kind)?;
+    let der = crl_cache::fetch(request, &issuer.id, kind)?;
     Ok(match format {
         Der => Reply::raw(CRL_DER, der),
         Pem => Reply::raw(CRL_PEM, pem::encode_file(crl::PEM_LABEL, &der).into_bytes()),

@@ -1,8 +1,10 @@
 //! Lists the stored certificates.
 
+use std::collections::BTreeMap;
+
 use der::Decode;
-use serde_json::json;
-use tenure_core::request_error::RequestError;
+use serde_json::{Value, json};
+use tenure_core::{request_error::RequestError, state::BackendRecord};
 use x509_cert::name::Name;
 
 use super::{
@@ -16,7 +18,8 @@ use super::{
 };
 use crate::{
     backend::{Endpoint, Reply, Verb},
-    request::Request,
+    records,
+    request::{Request, Scope},
 };
 
 /// The number of DNS names listed for each certificate. Matches OpenBao.
@@ -42,31 +45,37 @@ fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn list_detailed(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let mut reply = list(request)?;
-    for serial in &reply.keys {
-        let stored: StoredCertificate = request.get(serial)?.ok_or(MALFORMED)?;
-        let certificate = Certificate::parse(&stored.der).ok_or(MALFORMED)?;
-        let kind = PublicKey::parse(certificate.public_key).map(|key| key.kind);
-        let (mut alt, _) = AltNames::decode(&certificate.extensions).unwrap_or_default();
-        alt.dns.truncate(DNS_NAMES_LISTED);
+    let mut key_info = BTreeMap::new();
+    let reply = request.list_filtered::<StoredCertificate>(None, |row| {
+        key_info.insert(row.name.clone(), details(request, row)?.to_string());
+        Ok(true)
+    })?;
 
-        let mut info = json!({
-            "common_name": Names::from_subject(certificate.subject).unwrap_or_default().common_name,
-            "dns_names": alt.dns,
-            "issuer": Name::from_der(certificate.issuer).unwrap_or_default().to_string(),
-            "key_type": kind.map(|kind| kind.name()),
-            "key_bits": kind.map(|kind| kind.bits()),
-            "not_before": format_time(certificate.not_before.unwrap_or(0)),
-            "not_after": format_time(certificate.not_after),
-        });
+    Ok(Reply { key_info, ..reply })
+}
 
-        let number = Serial::parse(serial).ok_or(MALFORMED)?;
-        if let Some(revocation) = Revocation::load(request, &number)? {
-            info["revocation_time"] = (revocation.revoked_at_ms / 1_000).into();
-        }
+/// Returns a stored certificate's `key_info`.
+fn details(scope: &Scope<'_>, row: &BackendRecord) -> Result<Value, RequestError> {
+    let stored: StoredCertificate = records::decode(row)?;
+    let certificate = Certificate::parse(&stored.der).ok_or(MALFORMED)?;
+    let kind = PublicKey::parse(certificate.public_key).map(|key| key.kind);
+    let (mut alt, _) = AltNames::decode(&certificate.extensions).unwrap_or_default();
+    alt.dns.truncate(DNS_NAMES_LISTED);
 
-        reply.key_info.insert(serial.clone(), info.to_string());
+    let mut info = json!({
+        "common_name": Names::from_subject(certificate.subject).unwrap_or_default().common_name,
+        "dns_names": alt.dns,
+        "issuer": Name::from_der(certificate.issuer).unwrap_or_default().to_string(),
+        "key_type": kind.map(|kind| kind.name()),
+        "key_bits": kind.map(|kind| kind.bits()),
+        "not_before": format_time(certificate.not_before.unwrap_or(0)),
+        "not_after": format_time(certificate.not_after),
+    });
+
+    let number = Serial::parse(&row.name).ok_or(MALFORMED)?;
+    if let Some(revocation) = Revocation::load(scope, &number)? {
+        info["revocation_time"] = (revocation.revoked_at_ms / 1_000).into();
     }
 
-    Ok(reply)
+    Ok(info)
 }

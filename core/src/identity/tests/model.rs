@@ -7,7 +7,7 @@ use super::{
     *,
 };
 use crate::{
-    state::{GroupMembers, Member, MembershipCounts, Memberships},
+    state::{GroupMembers, Groups, Member, MembershipCounts, Memberships},
     testing::TestRandom,
     types::GroupId,
 };
@@ -51,6 +51,18 @@ fn assert_matches(cluster: &TestCluster, pairs: &Pairs, entities: &[EntityId]) {
         BTreeMap::from_iter(stored.map(|row| (row.key, row.value))),
         counts
     );
+    for group in cluster.rows::<Groups>().into_iter().map(|row| row.key) {
+        let is_entity_in_group =
+            |pair: &&(Member, GroupId)| matches!(pair, (Member::Entity(_), id) if *id == group);
+        let parents = counts.get(&Member::Group(group)).copied().unwrap_or(0);
+
+        let view = cluster.view();
+        assert_eq!(
+            count_member_entities(&view, group).unwrap(),
+            pairs.iter().filter(is_entity_in_group).count()
+        );
+        assert_eq!(count_parent_groups(&view, group).unwrap() as u64, parents);
+    }
     for id in entities {
         let entity = cluster.read(|context| resolve_token_entity(context, Some(*id)));
         let entity = entity.unwrap().unwrap();

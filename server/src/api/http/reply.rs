@@ -1,23 +1,21 @@
 //! HTTP responses: a status, headers and a body. The body is Vault's response envelope, bare JSON,
 //! plain text, a backend's raw body, a file, or nothing.
 
+mod list;
 mod rendered;
 mod serialize;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-
 use http::{HeaderValue, StatusCode};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use tenure_edge::listen::Upgrade;
-use tenure_proto::{DESCENDANTS_OMITTED, HEADER_WARNINGS, v1};
+use tenure_proto::{HEADER_WARNINGS, v1};
 use tonic::{Code, body::Body, metadata::MetadataMap};
 use zeroize::Zeroizing;
 
 use super::envelope::{Data, Envelope};
-use crate::pipeline::ListWindow;
 
 /// The header that states whether a failed call may have been applied: "no" or "maybe".
 const APPLIED_HEADER: &str = "x-tenure-applied";
@@ -238,48 +236,6 @@ impl Reply {
             return Self::no_content();
         }
         Self::enveloped(Envelope {
-            warnings,
-            ..Envelope::default()
-        })
-    }
-
-    /// Creates a 200 response with the requested window of the sorted keys in `data.keys`. If there
-    /// are none, creates a 404 response without an error message.
-    pub fn list(
-        keys: impl IntoIterator<Item = String>,
-        window: &ListWindow,
-        warnings: Vec<String>,
-    ) -> Self {
-        Self::detailed_list(keys, &BTreeMap::new(), window, warnings)
-    }
-
-    /// Like [`Self::list`], and adds `data.key_info` if there are details, given as JSON by key.
-    pub fn detailed_list(
-        keys: impl IntoIterator<Item = String>,
-        details: &BTreeMap<String, String>,
-        window: &ListWindow,
-        warnings: Vec<String>,
-    ) -> Self {
-        let mut keys: Vec<String> = keys.into_iter().collect();
-        window.apply_to_names(&mut keys);
-        if keys.is_empty() {
-            // With `warnings`, Vault's Go client would return a secret instead of nil, and its CLI would exit with 0.
-            let errors = Vec::from_iter(warnings.iter().find(|text| *text == DESCENDANTS_OMITTED));
-
-            return Self {
-                code: Code::NotFound,
-                ..Self::bare(StatusCode::NOT_FOUND, json!({ "errors": errors }))
-            };
-        }
-
-        let mut data = json!({ "keys": [] });
-        for (key, text) in keys.iter().filter_map(|key| details.get_key_value(key)) {
-            data["key_info"][key] = serde_json::from_str(text).unwrap_or_default();
-        }
-        data["keys"] = keys.into();
-
-        Self::enveloped(Envelope {
-            data: Data::Value(data),
             warnings,
             ..Envelope::default()
         })

@@ -3,7 +3,8 @@
 //! Only a CRL's signature and the few values needed to encode it again are stored. A fetch encodes
 //! the CRL from the current entries and settings. If that is what was signed, any node serves it.
 //! Otherwise the fetch signs a new CRL and commits the signature. No other change has to invalidate
-//! a CRL, and all nodes return the same bytes for one CRL number.
+//! a CRL, and all nodes return the same bytes for one CRL number. `crl_cache.rs` skips the encoding
+//! while none of those inputs has changed.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +54,7 @@ pub(in crate::secrets::pki) const ENDPOINTS: &[Endpoint] = &[
 ];
 
 /// Which of an authority's two CRLs is meant.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::secrets::pki) enum CrlKind {
     Complete,
     /// The revocations since the complete CRL.
@@ -275,22 +276,27 @@ impl<'a> Builder<'a> {
         self.signer.encode(&header, &entries)
     }
 
+    /// Returns the time from which a CRL expires too soon to be served, in Unix seconds.
+    fn renewal_time(&self, crl: &CrlSignature) -> u64 {
+        let lifetime = self.settings.expiry.seconds;
+        let margin = if self.settings.auto_rebuild {
+            self.settings.grace_period.seconds
+        } else {
+            lifetime / 2
+        };
+
+        (crl.this_update + lifetime).saturating_sub(margin)
+    }
+
     /// Returns the signed CRL, unless it lacks a revocation, expires soon or has changed.
     fn stored(&self, kind: CrlKind) -> Result<Option<Vec<u8>>, RequestError> {
         let crl = match kind {
             CrlKind::Complete => &self.signatures.complete,
             CrlKind::Delta => &self.signatures.delta,
         };
-        let settings = self.settings;
-        let lifetime = self.settings.expiry.seconds;
-        let margin = if settings.auto_rebuild {
-            settings.grace_period.seconds
-        } else {
-            lifetime / 2
-        };
-        let may_lag = settings.auto_rebuild && kind == CrlKind::Complete;
+        let may_lag = self.settings.auto_rebuild && kind == CrlKind::Complete;
         let missing = self.entries_between(crl.revision, self.required_revision);
-        if self.now + margin >= crl.this_update + lifetime || !(may_lag || missing.is_empty()) {
+        if self.now >= self.renewal_time(crl) || !(may_lag || missing.is_empty()) {
             return Ok(None);
         }
         let body = self.encode(kind, crl)?;
@@ -351,13 +357,15 @@ impl<'a> Builder<'a> {
     }
 }
 
-/// Returns the issuer's current CRL in DER.
-pub(in crate::secrets::pki) fn fetch(
+/// Returns the issuer's current CRL in DER. If it is also current for later requests, returns the time
+/// until which that holds while the mount's records stay the same, in Unix seconds.
+pub(super) fn build(
     request: &mut Request<'_>,
-    config: &Config,
-    issuer: &Issuer,
+    issuer_id: &str,
     kind: CrlKind,
-) -> Result<Vec<u8>, RequestError> {
+) -> Result<(Vec<u8>, Option<u64>), RequestError> {
+    let config = &Config::load(request)?;
+    let issuer = &Issuer::load(request, issuer_id)?;
     let settings = CrlConfig::load(request)?;
     let issuers = config.all_issuers(request)?;
     let signer = signing_issuer(config, &issuers, &Authority::of(&issuer.parse()?));
@@ -366,7 +374,16 @@ pub(in crate::secrets::pki) fn fetch(
     // Only the revocations acknowledged before the request began are required. Concurrent fetches
     // can therefore share one new CRL, even while revocations keep arriving.
     builder.required_revision = request.confirmed_revision().unwrap_or(builder.revision);
-    builder.fetch(request, kind)
+    let der = builder.fetch(request, kind)?;
+
+    let mut renewal_time = builder.renewal_time(&builder.signatures.complete);
+    if kind == CrlKind::Delta {
+        renewal_time = renewal_time.min(builder.renewal_time(&builder.signatures.delta));
+    }
+
+    // A new signature may not commit, and later requests require all revocations.
+    let is_reusable = request.txn.is_empty() && builder.required_revision >= builder.revision;
+    Ok((der, is_reusable.then_some(renewal_time)))
 }
 
 /// Makes the next fetch sign a new complete CRL, even with `auto_rebuild`.

@@ -7,6 +7,7 @@
 
 pub(super) mod config;
 pub(super) mod crl;
+pub(super) mod crl_cache;
 mod entries;
 pub(super) mod external_crl;
 mod import;

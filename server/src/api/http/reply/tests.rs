@@ -1,7 +1,10 @@
+use std::collections::BTreeMap;
+
 use http::header;
 use http_body_util::BodyExt;
 
 use super::*;
+use crate::pipeline::ListWindow;
 
 async fn body(reply: Reply) -> (StatusCode, Option<Value>) {
     let response = reply.into_response(None);
@@ -53,6 +56,26 @@ async fn json_data_is_returned_unchanged() {
     let (_, both) = body(Reply::data_and_fields(top_level_fields)).await;
     let both = both.unwrap();
     assert_eq!((&both["data"]["data"], &both["a"]), (&json!(1), &json!(2)));
+}
+
+#[test]
+fn details_of_the_listed_keys_are_returned_unchanged() {
+    let details = [("a\"", r#"{"z":1.50,"a":[]}"#), ("b", "{}"), ("d", "{}")];
+    let details = BTreeMap::from(details.map(|(key, text)| (key.to_owned(), text.to_owned())));
+    let data = |keys: &[&str]| {
+        let keys = keys.iter().map(ToString::to_string);
+        let reply = Reply::detailed_list(keys, &details, &ListWindow::default(), Vec::new());
+        let (_, Content::Enveloped(envelope)) = reply.into_content() else {
+            panic!("a list has an envelope");
+        };
+        String::from_utf8(envelope.into_parts().0).unwrap()
+    };
+
+    assert_eq!(
+        data(&["c", "b", "a\""]),
+        r#"{"key_info":{"a\"":{"z":1.50,"a":[]},"b":{}},"keys":["a\"","b","c"]}"#
+    );
+    assert_eq!(data(&["c"]), r#"{"keys":["c"]}"#);
 }
 
 #[tokio::test]

@@ -64,6 +64,76 @@ fn crl_lists_each_revocation_at_once_and_is_otherwise_unchanged() {
     assert!(*cluster.store.records() == before);
 }
 
+/// Fetches one of the CRLs of issuer `a` until it is served without reading its entries.
+fn cached(cluster: &mut TestCluster, kind: &str) -> Crl {
+    let [built, _] = [(); 2].map(|()| Crl::fetch(cluster, "a", kind));
+
+    cluster.store.take_scanned_rows();
+    assert_eq!(Crl::fetch(cluster, "a", kind), built);
+    assert_eq!(cluster.store.take_scanned_rows(), 0);
+    built
+}
+
+#[test]
+fn cached_crl_is_never_stale() {
+    let cluster = &mut cluster();
+    let short = issue_and_revoke(cluster, "1h");
+    let first = cached(cluster, "crl");
+
+    issue(cluster, "1h");
+    cluster.store.take_scanned_rows();
+    assert_eq!(Crl::fetch(cluster, "a", "crl"), first);
+    assert_eq!(cluster.store.take_scanned_rows(), 0);
+
+    let long = issue_and_revoke(cluster, "600h");
+    assert_eq!(cached(cluster, "crl").serials, sorted([&short, &long]));
+
+    cluster.run_periodic("pki");
+    let packed = cached(cluster, "crl");
+    cluster.read("pki/crl/rotate").unwrap();
+    assert_eq!(cached(cluster, "crl").number, packed.number + 1);
+
+    // Tidy changes only the chunks.
+    cluster.advance_seconds(2 * HOUR);
+    let tidy = json!({"tidy_revoked_certs": true, "safety_buffer": "1s"});
+    cluster.write("pki/tidy", tidy).unwrap();
+    cluster.run_periodic("pki");
+    let tidied = cached(cluster, "crl");
+    assert_eq!(tidied.serials, sorted([&long]));
+
+    cluster.advance_seconds(36 * HOUR);
+    assert_eq!(cached(cluster, "crl").number, tidied.number + 1);
+
+    cluster
+        .write("pki/config/crl", json!({"expiry": "60h"}))
+        .unwrap();
+    let shorter = cached(cluster, "crl");
+    assert_eq!(shorter.next_update - shorter.this_update, 60 * HOUR);
+
+    cluster
+        .patch("pki/issuer/a", json!({"usage": "read-only"}))
+        .unwrap();
+    let denied = error_of(send(cluster, Verb::Read, "crl", &json!({})));
+    assert!(denied.contains("crl-signing"), "{denied}");
+}
+
+#[test]
+fn cached_delta_crl_is_replaced_with_its_base() {
+    let cluster = &mut cluster();
+    let config = json!({"auto_rebuild": true, "enable_delta": true});
+    cluster.write("pki/config/crl", config).unwrap();
+    let base = cached(cluster, "crl");
+    assert!(cached(cluster, "crl/delta").serials.is_empty());
+
+    cluster.advance_seconds(30 * HOUR);
+    let serial = issue_and_revoke(cluster, "600h");
+    assert_eq!(cached(cluster, "crl/delta").serials, [serial]);
+    assert_eq!(cached(cluster, "crl"), base);
+
+    cluster.advance_seconds(31 * HOUR);
+    assert!(cached(cluster, "crl/delta").base_number > Some(base.number));
+}
+
 #[test]
 fn crl_is_replaced_before_it_expires_and_follows_its_settings() {
     let cluster = &mut cluster();
