@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// How long a batch may wait behind an entry in flight, to become as large as recent entries. Every
-/// entry costs each node two fsyncs, so a small one is worth proposing only if that entry is slow.
+/// entry costs each node an fsync, so a small one is worth proposing only if that entry is slow.
 const FILL_TIME_MAX: Duration = Duration::from_millis(20);
 const BACKLOG_AGE_MAX: Duration = Duration::from_millis(BACKLOG_AGE_MS_MAX);
 

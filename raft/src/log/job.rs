@@ -82,7 +82,7 @@ pub(super) struct SyncBatch {
     appends: Vec<IOFlushed<TypeConfig>>,
     /// The last entry of the appends.
     pub last: Option<LogId>,
-    /// The appends' records, of those that have one.
+    /// One for each append that has a record.
     records: Vec<QueuedRecord>,
     /// The waiters for votes and plain syncs.
     waiters: Vec<Done>,
@@ -125,7 +125,7 @@ impl SyncBatch {
         !self.waiters.is_empty()
     }
 
-    /// Removes the records, and joins them if they are all that the batch must make durable.
+    /// Takes the records. Returns them as one if the batch has only appends, and each has a record.
     pub fn take_record(&mut self) -> Option<Record> {
         let is_complete = self.records.len() == self.appends.len() && !self.has_other_jobs();
 

@@ -1,6 +1,6 @@
 //! The Raft log and vote, stored in their own RocksDB database with a marker file next to it. The
-//! marker records the last fsynced log ID and vote, so that lost data is detected. An append or
-//! vote is never acknowledged before both are fsynced, or else both tails.
+//! marker records the last fsynced log ID and vote, so that lost data is detected. A vote is
+//! acknowledged once the log and the marker are fsynced. So is an append, unless both tails have it.
 //!
 //! - [`inner`]: the state that the handles and the sync thread share.
 //! - [`keys`]: the keys of the database.

@@ -318,19 +318,22 @@ fn check_against_marker(db: Option<&DB>, memory: &LogCache, mark: Mark) -> Resul
 
 /// Fails unless the database has the entry `synced`, whose index is within the log's bounds.
 pub(super) fn check_stored_id(db: &DB, synced: LogId) -> Result<(), LogError> {
-    let term = |id: LogId| id.committed_leader_id().term;
-    let index = synced.index();
+    let stored = db.get(keys::entry(synced.index()))?;
+    let stored = stored.ok_or_else(|| io::Error::from(Fault::Gap(synced.index())))?;
 
-    let stored = db.get(keys::entry(index))?;
-    let stored = stored.ok_or_else(|| io::Error::from(Fault::Gap(index)))?;
-    let found = codec::decode_entry(stored.into())?.log_id;
-    if found != synced {
-        return Err(LogError::Lost(Loss::Mismatch {
-            index,
-            marker: term(synced),
-            found: term(found),
-        }));
+    check_same_id(codec::decode_entry(stored.into())?.log_id, synced)
+}
+
+/// Fails unless the log's entry `found` is the one that was synced at its index.
+pub(super) fn check_same_id(found: LogId, synced: LogId) -> Result<(), LogError> {
+    if found == synced {
+        return Ok(());
     }
 
-    Ok(())
+    let term = |id: LogId| id.committed_leader_id().term;
+    Err(LogError::Lost(Loss::Mismatch {
+        index: synced.index(),
+        marker: term(synced),
+        found: term(found),
+    }))
 }

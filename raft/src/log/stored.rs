@@ -144,7 +144,8 @@ impl StoredLog {
         }
 
         let mut tails = TailContents::read(data_dir, mark)?;
-        if writer == Writer::Running {
+        // A fork's mark was a checkpoint, and no longer shows which records are obsolete.
+        if writer == Writer::Running || slots.is_some_and(|slots| slots.mark.is_forked()) {
             tails = tails.without_records();
         }
 
@@ -279,8 +280,10 @@ impl StoredLog {
         database_dir::remove(&old)?;
         database_dir::copy(&rewrite::database_path(&log_dir)?, &old, |_| true)?;
         for name in tail::FILES {
-            if fs_err::exists(data_dir.join(name))? {
-                files::copy_file(&data_dir.join(name), &old.join(name))?;
+            if let Err(error) = files::copy_file(&data_dir.join(name), &old.join(name))
+                && error.kind() != io::ErrorKind::NotFound
+            {
+                tracing::warn!(%error, "failed to keep a copy of a tail of the old Raft log");
             }
         }
 

@@ -37,7 +37,7 @@ use super::{
 };
 use crate::{
     codec,
-    data_dir::layout::MARKER_FILE,
+    data_dir::{files, layout::MARKER_FILE},
     limits::TAILS_CLUSTER_VERSION,
     rocks,
     types::{LogId, Vote},
@@ -45,6 +45,8 @@ use crate::{
 
 /// The time between attempts to create the tails, as on a full disk.
 const CREATION_RETRY_DELAY: Duration = Duration::from_secs(60);
+/// The tails must not take the last of the disk's space.
+const CREATION_FREE_BYTES_MIN: u64 = 8 << 20;
 
 /// The files of a log that was just opened.
 pub(super) struct Opened {
@@ -167,8 +169,11 @@ impl SyncThread {
     }
 
     fn create_tail_files(&self) -> io::Result<Option<Tails>> {
-        let mut tails = NewTails::new()?;
+        if files::disk_space(&self.inner.data_dir)?.free < CREATION_FREE_BYTES_MIN {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
 
+        let mut tails = NewTails::new()?;
         for name in tail::FILES {
             let _timer = self.inner.sync_timer.start();
             tails.create(&self.inner.data_dir.join(name))?;
@@ -362,7 +367,7 @@ impl SyncThread {
         self.marker.duplicate().await
     }
 
-    /// Replaces the database and the marker, and gives up the tails so that they are replaced too. A
+    /// Replaces the database and the marker, and closes the tails so that they are replaced too. A
     /// failure to copy the database, as on a full disk, leaves the log usable.
     async fn rewrite(&mut self) -> io::Result<()> {
         self.check_not_failed()?;
@@ -424,6 +429,8 @@ impl SyncThread {
         // Deleting files is immediate and permanent, so the purge point must be durable first.
         let last = if beyond_end { Some(upto) } else { self.durable };
         self.checkpoint_at(last).await?;
+        // An obsolete record could otherwise outlast its purged entries by months.
+        self.zero_tails().await?;
         // Drop whole files without waiting for a compaction. Unlike `delete_range`, this call
         // includes its end key.
         self.inner

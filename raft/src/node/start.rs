@@ -243,7 +243,7 @@ impl Node {
             ));
 
             log.mark_all().await.map_err(|source| StartError::Io {
-                what: "failed to update the Raft log's marker".into(),
+                what: "failed to sync the Raft log".into(),
                 source,
             })?;
             report_durable_index(log.last_index());

@@ -1,11 +1,12 @@
 //! Reads the tails' records, and checks that they continue the log. Every reader of a log uses this,
 //! because the database alone can lack acknowledged entries after a crash.
 
-use std::{collections::BTreeMap, io, path::Path};
+use std::{collections::BTreeMap, path::Path};
 
 use bytes::Bytes;
 use openraft::LogIdOptionExt;
 use rocksdb::DB;
+use rustix::io::Errno;
 use tenure_platform::reached;
 
 use super::{
@@ -14,17 +15,18 @@ use super::{
 };
 use crate::{
     codec,
+    data_dir::{fault::is_damage, files},
     log::{LogError, Loss, marker::Mark, memory::LogCache, open},
     types::LogId,
 };
 
-/// What the tails hold beyond the marker.
+/// The entries and the commit index that the tails hold beyond the marker.
 #[derive(Default)]
 pub(in crate::log) struct TailContents {
     /// The encoded entries, by index.
     pub entries: BTreeMap<u64, Bytes>,
     pub committed: Option<LogId>,
-    /// How many of the tails that the marker promises are missing or have a damaged header.
+    /// How many tails are missing, unreadable or have a damaged header, if the marker records tails.
     pub lost_files: usize,
     /// The IDs of those entries, and of the entry before each record, in order.
     ids: Vec<LogId>,
@@ -81,7 +83,7 @@ impl TailContents {
         Ok(())
     }
 
-    /// Forgets the records, and keeps what is known about the files.
+    /// Returns only the number of lost files.
     pub fn without_records(self) -> Self {
         Self {
             lost_files: self.lost_files,
@@ -101,6 +103,10 @@ impl TailContents {
             return Err(Loss::Tails.into());
         }
 
+        if self.last().index() > memory.purged.index() {
+            self.check_purge_point(memory.purged)?;
+        }
+
         let stored_end = memory.last.next_index();
         let live = memory.purged.next_index();
 
@@ -109,7 +115,7 @@ impl TailContents {
             let follows = index == memory.last.next_index() && Some(id) > memory.last;
 
             if let Some(db) = db.filter(|_| index < stored_end) {
-                open::check_stored_id(db, id)?;
+                self.check_stored_id(db, id)?;
             } else if follows && self.entries.contains_key(&index) {
                 reached("entries replayed from the tails");
                 memory.last = Some(id);
@@ -123,13 +129,35 @@ impl TailContents {
         memory.committed = memory.committed.max(self.committed);
         Ok(())
     }
+
+    /// Fails if the records have another entry at the purge point, and so continue another history.
+    fn check_purge_point(&self, purged: Option<LogId>) -> Result<(), LogError> {
+        let Some(purged) = purged else { return Ok(()) };
+        let mut at_purge_point = self.ids.iter().filter(|id| id.index() == purged.index());
+
+        at_purge_point.try_for_each(|id| open::check_same_id(purged, *id))
+    }
+
+    /// A power loss can cut one write-ahead file short and keep the next, so `db` may have a gap
+    /// beyond the marker. The tails' copy fills it.
+    fn check_stored_id(&self, db: &DB, id: LogId) -> Result<(), LogError> {
+        match open::check_stored_id(db, id) {
+            Err(LogError::Io(gap)) if is_damage(&gap) && self.entries.contains_key(&id.index()) => {
+                Ok(())
+            }
+            checked => checked,
+        }
+    }
 }
 
-/// Returns a tail's bytes and salt, or `None` if it is missing or its header is damaged.
+/// Returns a tail's bytes and salt, or `None` if it is missing or unreadable, or its header is damaged.
 pub(super) fn read_file(path: &Path) -> Result<Option<(Bytes, Salt)>, LogError> {
-    let file = match fs_err::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        read => Bytes::from(read?),
+    let file = match std::fs::read(path) {
+        Ok(file) => Bytes::from(file),
+        Err(error) => match Errno::from_io_error(&error) {
+            Some(Errno::NOENT | Errno::IO) => return Ok(None),
+            _ => return Err(files::failed("read", path, error).into()),
+        },
     };
 
     Ok(format::read_salt(&file)?.map(|salt| (file, salt)))

@@ -286,6 +286,57 @@ async fn a_truncation_zeroes_the_tails_and_a_tail_that_missed_it_is_ignored() {
 }
 
 #[tokio::test]
+async fn a_stale_record_never_continues_another_purge_point() {
+    let (dir, mut log) = log_up_to(2).await;
+    append_singly(&mut log, 3, 3..5).await;
+    let stale = fs::read(dir.path().join(tail::FILES[0])).unwrap();
+
+    log.truncate_after(Some(log_id(1, 2))).await.unwrap();
+    log.purge(log_id(2, 3)).await.unwrap();
+    let image = log.crash_image();
+    fs::write(image.path().join(tail::FILES[0]), stale).unwrap();
+
+    let loss = loss(image.path());
+    assert!(matches!(loss, Loss::Mismatch { index: 3, .. }), "{loss}");
+}
+
+#[tokio::test]
+async fn the_recovery_of_a_forked_log_ignores_a_stale_tail() {
+    let (dir, mut log) = log_up_to(5).await;
+    let stale = fs::read(dir.path().join(tail::FILES[0])).unwrap();
+    log.truncate_after(Some(log_id(1, 2))).await.unwrap();
+    append_singly(&mut log, 2, 3..9).await;
+    log.mark_forked(log_id(2, 4)).await.unwrap();
+
+    let image = log.crash_image();
+    fs::write(image.path().join(tail::FILES[0]), stale).unwrap();
+    let stored = StoredLog::open(image.path()).unwrap();
+    for index in 3..9 {
+        assert_eq!(stored.read_entry(index).unwrap().log_id, log_id(2, index));
+    }
+}
+
+#[tokio::test]
+async fn a_purge_leaves_no_copy_in_the_tails() {
+    let (dir, mut log) = log_up_to(5).await;
+
+    log.purge(log_id(1, 3)).await.unwrap();
+    log.sync().await.unwrap();
+    assert!(!has_records(dir.path()));
+}
+
+#[tokio::test]
+async fn a_gap_above_the_marker_is_no_damage() {
+    let (_dir, log) = log_up_to(5).await;
+    log.delete_entry(3);
+    log.db().flush_wal(true).unwrap();
+    let image = log.crash_image();
+
+    StoredLog::open(image.path()).unwrap().verify().unwrap();
+    assert_eq!(terms_and_indexes(&mut open(image.path())).await.len(), 6);
+}
+
+#[tokio::test]
 async fn damage_to_the_write_ahead_file_above_the_marker_is_healed() {
     let (_dir, log) = log_up_to(9).await;
     log.db().flush_wal(true).unwrap();
