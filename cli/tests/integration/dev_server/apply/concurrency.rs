@@ -183,9 +183,9 @@ async fn changes_overlap_only_if_no_token_depends_on_both() {
         "#;
 
     for (old, new, overlaps) in [
-        (String::new(), pair("k/1=deny", "l/*=read"), true),
-        // The grant must not take effect before the denial.
-        (String::new(), pair("k/1=deny", "k/*=read"), false),
+        (String::new(), pair("k/1=read", "l/*=update"), true),
+        // The wide rule must not take effect before the one that overrides it.
+        (String::new(), pair("k/1=read", "k/*=update"), false),
         (
             pair("k=read", "l=read"),
             pair("k=read,list", "l=read,list"),
