@@ -20,7 +20,8 @@ use tonic::metadata::MetadataMap;
 
 use super::metric;
 use crate::http_client::Http;
-use crate::{TestResult, raw_grpc, run, single_node, start};
+use crate::support::raw_grpc;
+use crate::{TestResult, run, single_node, start};
 
 const CALLER_SPAN: &str = "00f067aa0ba902b7";
 /// Part of every name, value and credential that must not be exported.
