@@ -130,7 +130,7 @@ fn a_key_that_is_completed_after_the_drop_is_discarded() {
 
 #[test]
 fn keys_are_generated_at_idle_priority() {
-    let read_status = Computation {
+    let read_status: Computation = Computation {
         name: "status",
         run: |_| fs::read("/proc/thread-self/stat").ok().map(Key::new),
     };
