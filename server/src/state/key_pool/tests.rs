@@ -109,6 +109,10 @@ fn a_full_pool_generates_only_replacements() {
         generator.generate(key);
     }
 
+    // Nothing signals that the thread is blocked, so this gives it time to start a fourth key.
+    let started = generator.started.recv_timeout(Duration::from_millis(200));
+    assert_eq!(started, Err(RecvTimeoutError::Timeout));
+
     assert_eq!(generator.take(&pool), 0);
     generator.generate(3);
 
