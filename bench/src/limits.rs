@@ -31,3 +31,5 @@ pub const BASELINE_DURATION: Duration = Duration::from_secs(3);
 pub const HOUR: Duration = Duration::from_secs(3600);
 /// The least that one entry adds to a CRL.
 pub const CRL_ENTRY_BYTES_MIN: usize = 30;
+/// Number of RSA certificates that are issued before a rate is timed. They empty Tenure's key pool.
+pub const RSA_WARM_UP_KEYS: usize = 48;

@@ -10,14 +10,16 @@ mod workload;
 
 use std::{net::SocketAddr, rc::Rc, time::Duration};
 
+use futures_util::future::try_join_all;
 use tenure_tests::{Random, server_cluster::Outcome};
 use tokio::time::sleep;
 
 use self::{client::Client, setup::Tokens};
 pub use self::{dataset::Dataset, workload::Workload};
 use crate::{
-    closed_loop::{Window, measure},
+    closed_loop::{Window, Worker, measure},
     http_cluster::Cluster,
+    limits::RSA_WARM_UP_KEYS,
     sample::Sample,
 };
 
@@ -64,6 +66,10 @@ impl Deployment {
         for number in 0..workload.clients() {
             clients.push(Client::connect(self, workload, number).await?);
         }
+
+        if workload == Workload::PkiIssueRsa {
+            empty_key_pool(&mut clients).await?;
+        }
         self.cluster.truncate_audit_logs()?;
 
         // A warm-up would add to the CPU time. The median leaves out a round with cold caches.
@@ -91,4 +97,12 @@ impl Deployment {
 
         Ok(sample)
     }
+}
+
+/// Uses the RSA keys that Tenure generated between rounds, which would inflate its rate.
+async fn empty_key_pool(clients: &mut [Client]) -> Outcome<()> {
+    for _ in 0..RSA_WARM_UP_KEYS.div_ceil(clients.len()) {
+        try_join_all(clients.iter_mut().map(Worker::step)).await?;
+    }
+    Ok(())
 }

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     http_cluster::{NODES, Product},
+    limits::RSA_WARM_UP_KEYS,
     operation::TargetNode,
     request::{Connection, Request},
 };
@@ -32,8 +33,6 @@ const LATENCY_TARGET: f64 = 0.1;
 
 /// The CPU time of one key varies by 50%, so a rate needs many.
 const SUSTAINED_KEYS: usize = 300;
-/// The number of keys before a rate is timed. They must empty Tenure's pool.
-const WARM_UP_KEYS: usize = 48;
 const CLIENTS: usize = 6;
 
 pub async fn measure(arguments: &Arguments, dir: &Path) -> Outcome<Vec<Ratio>> {
@@ -59,9 +58,9 @@ pub async fn measure(arguments: &Arguments, dir: &Path) -> Outcome<Vec<Ratio>> {
     }
 
     // Tenure is last, because it refills its pool afterwards.
-    let (warm_up, keys) = (arguments.size(WARM_UP_KEYS), arguments.size(SUSTAINED_KEYS));
-    let vault = sustained_rate(&servers[1], warm_up, keys).await?;
-    let tenure = sustained_rate(&servers[0], warm_up, keys).await?;
+    let keys = arguments.size(SUSTAINED_KEYS);
+    let vault = sustained_rate(&servers[1], keys).await?;
+    let tenure = sustained_rate(&servers[0], keys).await?;
 
     ratios.push(Ratio {
         label: format!("Sustained rate over {keys} RSA certificates / Vault"),
@@ -98,8 +97,8 @@ async fn latencies_ms(
 }
 
 /// Returns the certificates per second that the active node issues to concurrent clients.
-async fn sustained_rate(server: &Server, warm_up: usize, keys: usize) -> Outcome<f64> {
-    issue_concurrently(server, warm_up).await?;
+async fn sustained_rate(server: &Server, keys: usize) -> Outcome<f64> {
+    issue_concurrently(server, RSA_WARM_UP_KEYS).await?;
 
     let started = Instant::now();
     issue_concurrently(server, keys).await?;
