@@ -387,7 +387,8 @@ async fn interrupt_start(nodes: &[usize]) {
     let world = world();
 
     for node in nodes {
-        let power = Power::FailsAfter(random().between(0..=6));
+        // The second one is the marker's, which completes the replay.
+        let power = Power::FailsAfter(random().pick(&[0, 1, 1, 1, 2, 3, 4, 5, 6]));
         world.machines[*node].power.set(power);
         world.request(Action::Start(*node));
     }

@@ -16,6 +16,8 @@ use crate::world::{random, world};
 
 const MARKER: &str = "marker";
 const LOG_DIR: &str = "log";
+/// The share of power losses that damage a tail.
+const TAIL_DAMAGE_PERCENT: u64 = 40;
 
 /// A damaged file that the next start must repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,16 +26,23 @@ pub enum Damaged {
     WriteAheadFile,
 }
 
-/// Damages a file in `data`, which is the surviving copy of `before`, if the node has tails.
-pub fn damage_one_file(before: &Path, data: &Path) -> io::Result<Option<Damaged>> {
+/// May damage a file in `data`, which is the surviving copy of `before`, if the node has tails.
+pub fn maybe_damage_file(before: &Path, data: &Path) -> io::Result<Option<Damaged>> {
     if !tail::FILES.iter().all(|name| data.join(name).exists()) {
         return Ok(None);
     }
 
-    if let Some((path, unmarked)) = find_unmarked_records(before, data)? {
+    // Few power losses interrupt a checkpoint at this point, so most of those are used.
+    if let Some((path, unmarked)) = find_unmarked_records(before, data)?
+        && random().chance(75)
+    {
         files::change_durably(&path, |file| flip_bit(file, unmarked))?;
         record("write-ahead file damaged");
         return Ok(Some(Damaged::WriteAheadFile));
+    }
+
+    if !random().chance(TAIL_DAMAGE_PERCENT) {
+        return Ok(None);
     }
 
     let name = random().pick(&tail::FILES);

@@ -31,7 +31,7 @@ use crate::random::Random;
 pub const SECTOR_BYTES: u64 = 512;
 
 /// How much of the unsynced data is lost.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     /// The process has died, and the data is still in the page cache.
     Nothing,

@@ -36,9 +36,6 @@ use crate::{
 /// An Ed25519 key in PKCS #8 is this prefix and 32 random bytes.
 const ED25519_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
-/// The share of power losses that also damage a file.
-const DAMAGE_PERCENT: u64 = 40;
-
 /// One node, across its restarts.
 pub struct Process {
     node: usize,
@@ -100,7 +97,7 @@ impl Process {
     /// Ends the process. The next one gets a copy of the files. The copy lacks the writes in RocksDB's
     /// buffers, which closing the databases flushes.
     pub fn kill(&mut self) -> io::Result<()> {
-        self.stop(Loss::Nothing, false)
+        self.stop(Loss::Nothing)
     }
 
     /// Like [`Self::kill`], but loses a random part of the unsynced data, and may damage one file.
@@ -111,10 +108,10 @@ impl Process {
             Loss::Seeded(random().next())
         };
 
-        self.stop(loss, random().chance(DAMAGE_PERCENT))
+        self.stop(loss)
     }
 
-    fn stop(&mut self, loss: Loss, damages_file: bool) -> io::Result<()> {
+    fn stop(&mut self, loss: Loss) -> io::Result<()> {
         let (Some(server), Some(old)) = (self.server.take(), self.data.clone()) else {
             return Ok(());
         };
@@ -128,8 +125,8 @@ impl Process {
         durability::check(machine, &new)?;
 
         // The log tolerates one damaged file at a time.
-        if damages_file && machine.damaged.get().is_none() {
-            machine.damaged.set(damage::damage_one_file(&old, &new)?);
+        if loss != Loss::Nothing && machine.damaged.get().is_none() {
+            machine.damaged.set(damage::maybe_damage_file(&old, &new)?);
         }
 
         {
