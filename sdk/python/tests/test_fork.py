@@ -55,6 +55,27 @@ read(tenure.aio.Client(sys.argv[1], timeout={TIMEOUT_S}))
 os._exit(0)
 """
 
+# The call completes after the fork handler has looked for waiting threads.
+LATE_CALL_SCRIPT = f"""
+import sys, threading, grpc
+from tenure import _poller
+
+_poller._stop_waiting_threads()
+threads, done = [], threading.Event()
+
+def on_done():
+    threads.append(threading.current_thread())
+    done.set()
+
+poller = _poller.Poller(grpc.insecure_channel("127.0.0.1:1"))
+poller.start("/none/None", b"", on_done, wait_for_ready=True, timeout=0.2)
+done.wait()
+
+if threads[0] is not threading.current_thread():
+    threads[0].join({TIMEOUT_S // 2})
+    sys.exit(threads[0].is_alive())
+"""
+
 
 class ForkTest(ScriptedTest):
     def test_a_child_can_connect_beside_an_idle_asyncio_client(self) -> None:
@@ -63,6 +84,12 @@ class ForkTest(ScriptedTest):
         env = {**os.environ, "GRPC_ENABLE_FORK_SUPPORT": "1"}
 
         result = subprocess.run(command, env=env, capture_output=True, text=True, timeout=TIMEOUT_S)
+
+        self.assertEqual(result.returncode, 0, result.stderr)
+
+    def test_a_call_that_completes_during_a_fork_leaves_no_thread(self) -> None:
+        command = [sys.executable, "-c", LATE_CALL_SCRIPT]
+        result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S)
 
         self.assertEqual(result.returncode, 0, result.stderr)
 

@@ -24,6 +24,8 @@ _EXIT_WAIT_S = 1.0
 
 # The polling threads that wait or are about to, and the events that resume them.
 _waiting: dict[threading.Thread, threading.Event] = {}
+# The threads that are forking. No polling thread may start to wait meanwhile.
+_forking: set[int] = set()
 
 
 class Poller:
@@ -92,7 +94,7 @@ class Poller:
 
         try:
             on_done()
-            if not (self._calls or self._is_closed):
+            if not (self._calls or self._is_closed or _forking):
                 self._resume.wait(IDLE_MAX_S)
         finally:
             _waiting.pop(thread, None)
@@ -100,6 +102,7 @@ class Poller:
 
 def _stop_waiting_threads() -> None:
     """With `GRPC_ENABLE_FORK_SUPPORT`, such a thread would delay a fork and break the child."""
+    _forking.add(threading.get_ident())
     deadline = time.monotonic() + _EXIT_WAIT_S
 
     for thread, resume in _waiting.copy().items():
@@ -107,8 +110,21 @@ def _stop_waiting_threads() -> None:
         thread.join(max(deadline - time.monotonic(), 0))
 
 
+def _finish_fork_in_parent() -> None:
+    _forking.discard(threading.get_ident())
+
+
+def _finish_fork_in_child() -> None:
+    _forking.clear()
+    _waiting.clear()
+
+
 @functools.cache
 def _register_fork_handler() -> None:
     """gRPC registers its own handler with the first channel, and the last one runs first."""
     if hasattr(os, "register_at_fork"):
-        os.register_at_fork(before=_stop_waiting_threads, after_in_child=_waiting.clear)
+        os.register_at_fork(
+            before=_stop_waiting_threads,
+            after_in_parent=_finish_fork_in_parent,
+            after_in_child=_finish_fork_in_child,
+        )
