@@ -50,7 +50,7 @@ fn trace(
 
     {
         let report = |index, result| reports.push((index, result));
-        let mut run = pin!(dispatcher.run(COUNT, can_overlap, |index| task(index), report));
+        let mut run = pin!(dispatcher.run(COUNT, can_overlap, task, report));
         let mut context = Context::from_waker(Waker::noop());
         while run.as_mut().poll(&mut context).is_pending() {}
     }

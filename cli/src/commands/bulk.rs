@@ -56,9 +56,7 @@ impl Bulk {
         };
 
         let report = |index: usize, result| report(&items[index], result);
-        self.0
-            .run(items.len(), |_, _| true, |index| task(index), report)
-            .await;
+        self.0.run(items.len(), |_, _| true, task, report).await;
     }
 }
 
