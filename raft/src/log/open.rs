@@ -118,6 +118,8 @@ impl LogStore {
             tail_entries: BTreeMap::new(),
         });
 
+        // A killed process may have replaced a tail without syncing its name.
+        files::sync_dir(data_dir)?;
         let opened = Opened {
             marker,
             tails: TailFile::open_all(data_dir)?,

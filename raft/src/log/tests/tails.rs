@@ -286,6 +286,20 @@ async fn a_truncation_zeroes_the_tails_and_a_tail_that_missed_it_is_ignored() {
 }
 
 #[tokio::test]
+async fn a_truncation_zeroes_the_tails_only_after_its_checkpoint() {
+    let (dir, mut log) = log_up_to(5).await;
+
+    // Without a database, the checkpoint fails.
+    let _db = log.inner.db.write().unwrap().take();
+    log.truncate_after(Some(log_id(1, 2))).await.unwrap_err();
+
+    for name in tail::FILES {
+        let mark = tail::read_mark(dir.path(), name).unwrap();
+        assert_eq!(mark.last, Some(log_id(1, 5)));
+    }
+}
+
+#[tokio::test]
 async fn a_stale_record_never_continues_another_purge_point() {
     let (dir, mut log) = log_up_to(2).await;
     append_singly(&mut log, 3, 3..5).await;
