@@ -3,6 +3,7 @@
 //! Every node counts the rows of [`GroupMembers`] when it loads a state, and then follows the applied
 //! changes. The counts are not stored. They are therefore exact whichever release wrote the rows, and
 //! logins that join the same group write no common row, which would make them conflict.
+//! A node that loads a state with too many rows has no counts, and its lists read the members.
 
 use std::collections::BTreeMap;
 
@@ -37,26 +38,34 @@ pub enum KeyChange<'a> {
 pub struct GroupSizes(OrdMap<Bytes, Option<usize>>);
 
 impl GroupSizes {
-    /// Counts the member entities in all namespaces. This works while the node is sealed.
+    /// Counts the member entities in all namespaces. This works while the node is sealed. Returns
+    /// `None` as soon as it finds more than `rows_max` memberships.
     ///
     /// # Errors
     /// Fails if storage cannot be read.
-    pub fn load(store: &dyn Store) -> Result<Self, StoreError> {
+    pub fn load(store: &dyn Store, rows_max: usize) -> Result<Option<Self>, StoreError> {
         let mut namespaces = vec![NamespaceId::ROOT];
-        for_each_key(store, range_of::<Namespaces>(&[]), |key| {
+        for_each_key(store, range_of::<Namespaces>(&[]), usize::MAX, |key| {
             namespaces.extend(read_key_in::<Namespaces>(NamespaceId::ROOT, key));
         })?;
 
         let mut sizes = Self::default();
+        let mut rows_left = rows_max;
         for namespace in namespaces {
-            for_each_key(store, range_in::<GroupMembers>(namespace, &[]), |key| {
+            let range = range_in::<GroupMembers>(namespace, &[]);
+            let rows = for_each_key(store, range, rows_left.saturating_add(1), |key| {
                 if let Some(group) = entities_prefix(key) {
                     sizes.add(group, Some(1));
                 }
             })?;
+
+            if rows > rows_left {
+                return Ok(None);
+            }
+            rows_left -= rows;
         }
 
-        Ok(sizes)
+        Ok(Some(sizes))
     }
 
     /// Returns whether a change can affect a count.
@@ -152,20 +161,27 @@ fn entities_prefix(key: &[u8]) -> Option<&[u8]> {
     key.get(..table_prefix(key, parts).len() + GroupId::BYTES + 1)
 }
 
+/// Visits the first `limit` keys of a range, and returns how many there were.
 fn for_each_key(
     store: &dyn Store,
     (mut start, end): (Bytes, Bytes),
+    limit: usize,
     mut visit: impl FnMut(&[u8]),
-) -> Result<(), StoreError> {
-    loop {
-        let rows = store.scan(&start, &end, LOAD_PAGE_ROWS)?;
-        let Some((last, _)) = rows.last() else {
-            return Ok(());
+) -> Result<usize, StoreError> {
+    let mut visited = 0;
+
+    while visited < limit {
+        let keys = store.scan_keys(&start, &end, LOAD_PAGE_ROWS.min(limit - visited))?;
+        let Some(last) = keys.last() else {
+            break;
         };
 
         start = successor(last);
-        rows.iter().for_each(|(key, _)| visit(key));
+        visited += keys.len();
+        keys.iter().for_each(|key| visit(key));
     }
+
+    Ok(visited)
 }
 
 #[cfg(test)]
@@ -177,6 +193,41 @@ mod tests {
         types::EntityId,
     };
 
+    fn put(key: Bytes) -> Op {
+        Op::Put {
+            key,
+            value: Bytes::new(),
+            create_revision: None,
+        }
+    }
+
+    #[test]
+    fn load_stops_at_its_row_budget_for_all_namespaces() {
+        let tenant = NamespaceId::from_slice(&[7; NamespaceId::BYTES]).unwrap();
+        let group = GroupId::from_slice(&[1; 16]).unwrap();
+
+        let mut store = MemoryStore::default();
+        store.commit(vec![put(key_in::<Namespaces>(NamespaceId::ROOT, &tenant))]);
+        for namespace in [NamespaceId::ROOT, tenant] {
+            let rows = (0..10).map(|byte| {
+                let member = Member::Entity(EntityId::from_slice(&[byte; 16]).unwrap());
+                put(key_in::<GroupMembers>(namespace, &(group, member)))
+            });
+            store.commit(rows.collect());
+        }
+
+        let sizes = GroupSizes::load(&store, 20).unwrap();
+        assert_eq!(sizes.as_ref(), store.group_sizes());
+
+        for budget in [0, 4, 10, 19] {
+            store.take_scanned_rows();
+            assert_eq!(GroupSizes::load(&store, budget).unwrap(), None);
+
+            // It also reads the namespace, and the first row beyond the budget.
+            assert_eq!(store.take_scanned_rows(), budget + 2);
+        }
+    }
+
     /// The rules write only some of these sequences, but the counts rely on none of them.
     #[test]
     fn counts_match_the_rows_after_any_changes() {
@@ -185,11 +236,6 @@ mod tests {
         let groups = [1, 2, 255].map(|byte| GroupId::from_slice(&[byte; 16]).unwrap());
         let entity = |byte| Member::Entity(EntityId::from_slice(&[byte; 16]).unwrap());
         let members = [entity(0), entity(1), entity(255), Member::Group(groups[0])];
-        let put = |key| Op::Put {
-            key,
-            value: Bytes::new(),
-            create_revision: None,
-        };
 
         let mut random = TestRandom::new(1);
         let mut pick = |count: usize| random.next_u64() as usize % count;
@@ -212,7 +258,8 @@ mod tests {
             store.commit(ops.collect());
 
             let sizes = store.group_sizes().unwrap();
-            assert_eq!(*sizes, GroupSizes::load(&store).unwrap());
+            let loaded = GroupSizes::load(&store, usize::MAX).unwrap();
+            assert_eq!(Some(sizes), loaded.as_ref());
             for namespace in namespaces {
                 for group in groups {
                     let prefix = GroupMembers::entities_prefix(group);

@@ -50,6 +50,13 @@ pub trait Store: Send + Sync {
         limit: usize,
     ) -> Result<Vec<(Bytes, StoredRecord)>, StoreError>;
 
+    /// Like [`Self::scan`], but returns only the keys of a committed state. Implementations should
+    /// neither copy the values nor fill a cache.
+    fn scan_keys(&self, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<Bytes>, StoreError> {
+        let rows = self.scan(start, end, limit)?;
+        Ok(rows.into_iter().map(|(key, _)| key).collect())
+    }
+
     /// Returns the revision of this state.
     fn revision(&self) -> u64;
 

@@ -135,6 +135,9 @@ pub const TOKEN_CACHE_BYTES_MAX: usize = 16 << 20;
 pub const PRIVATE_KEY_CACHE_BYTES_MAX: usize = 16 << 20;
 /// Maximum memory of the cached lists and CRLs.
 pub const RESPONSE_CACHE_BYTES_MAX: usize = 32 << 20;
+/// Maximum number of group memberships that a node counts when it loads a state, because it serves no
+/// requests meanwhile.
+pub const COUNTED_MEMBERSHIPS_MAX: usize = 250_000;
 /// Maximum memory of the compiled policies. It fits about 250,000 rules.
 pub const POLICY_CACHE_BYTES_MAX: usize = 128 << 20;
 /// Maximum memory of the cached ACLs, which includes the templated rules of each entity.

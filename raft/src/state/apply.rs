@@ -1,5 +1,7 @@
-//! Applies committed entries as atomic writes. Apply is deterministic: it reads no records and
-//! evaluates no application logic. An entry that it cannot interpret stops the node with an error.
+//! Applies committed entries as atomic writes. Apply is deterministic: what it writes depends on no
+//! stored record and no application logic. An entry that it cannot interpret stops the node with an
+//! error. Only the observer reads records, for its in-memory state: the server's makes a point read
+//! for each changed group membership.
 
 use std::{collections::BTreeMap, io, sync::Arc};
 

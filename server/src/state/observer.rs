@@ -18,6 +18,7 @@ use tenure_core::{
         Namespaces, QueueIndex, RangeRevisions, TimeIndex,
     },
     token::Revocations,
+    types::limits::COUNTED_MEMBERSHIPS_MAX,
 };
 use tenure_raft::{
     state::{AppliedBatch, ApplyObserver, Change, Derived, State},
@@ -32,7 +33,7 @@ pub(super) struct DerivedState {
     pub revocations: Arc<Revocations>,
     pub access_revisions: AccessRevisions,
     pub range_revisions: RangeRevisions,
-    /// `None` if the memberships could not be read. Lists of groups then read them.
+    /// `None` if the memberships were too many or could not be read. Lists of groups then read them.
     pub group_sizes: Option<GroupSizes>,
     pub queues: QueueIndex,
     /// Whether a namespace has existed since the state was loaded.
@@ -115,9 +116,18 @@ fn key_change(change: &Change) -> KeyChange<'_> {
 }
 
 fn load_group_sizes(state: &StateView) -> Option<GroupSizes> {
-    GroupSizes::load(state)
+    let sizes = GroupSizes::load(state, COUNTED_MEMBERSHIPS_MAX)
         .inspect_err(|error| tracing::warn!(%error, "failed to count the members of groups"))
-        .ok()
+        .ok()?;
+
+    if sizes.is_none() {
+        tracing::info!(
+            limit = COUNTED_MEMBERSHIPS_MAX,
+            "too many group memberships to count in advance; lists of groups read the members"
+        );
+    }
+
+    sizes
 }
 
 impl ApplyObserver for StateObserver {

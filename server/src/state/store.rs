@@ -107,6 +107,10 @@ impl Store for StateView {
         }
     }
 
+    fn scan_keys(&self, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<Bytes>, StoreError> {
+        self.0.scan_keys(start, end, limit).map_err(store_error)
+    }
+
     fn revision(&self) -> u64 {
         self.0.revision()
     }
