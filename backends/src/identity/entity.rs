@@ -15,7 +15,7 @@ use super::{
     fields::{
         self, ALIASES_TO_KEEP, Criterion, DISABLED, FORCE, FROM_ENTITIES, METADATA, TO_ENTITY,
     },
-    ids_or_null, list_by, list_with_details, meta_json, mfa,
+    ids_or_null, list_by, list_page, meta_json, mfa,
 };
 use crate::{
     backend::Reply,
@@ -110,24 +110,42 @@ pub(super) fn list_ids(request: &mut Request<'_>) -> Result<Reply, RequestError>
 fn read_id_page(request: &Request<'_>) -> Result<Reply, RequestError> {
     let methods = mfa::method_ids(request)?;
 
-    list_with_details::<Entities>(request, |entity| {
-        let enrolled = mfa::enrolled_methods(request, &methods, entity.id)?;
-        let mut details = json!({
-            "disabled": entity.disabled,
-            "merged_entity_ids": ids_or_null(&entity.merged_ids),
-            "mfa_method_ids": enrolled,
-            "name": entity.name,
-        });
-        if !entity.aliases.is_empty() {
-            let aliases = entity
-                .aliases
-                .iter()
-                .map(|one| alias::summary(request, one));
-            details["aliases"] = aliases.collect::<Result<_, _>>()?;
-        }
+    list_page::<Entities>(request, |entity, reply| {
+        let id = entity.id.to_string();
+        let details = list_details(request, &methods, entity)?;
 
-        Ok(vec![(entity.id.to_string(), details)])
+        reply.key_info.insert(id.clone(), details);
+        reply.keys.push(id);
+        Ok(())
     })
+}
+
+/// Returns an entity's `key_info`. Formatting it as text avoids a map for each entity.
+fn list_details(
+    request: &Request<'_>,
+    method_ids: &[String],
+    entity: EntityRecord,
+) -> Result<String, RequestError> {
+    let aliases = if entity.aliases.is_empty() {
+        String::new()
+    } else {
+        let summaries = entity
+            .aliases
+            .iter()
+            .map(|one| alias::summary(request, one));
+        format!(r#""aliases":{},"#, summaries.collect::<Result<Value, _>>()?)
+    };
+
+    let disabled = entity.disabled;
+    let merged = ids_or_null(&entity.merged_ids);
+    let methods = Value::from(mfa::enrolled_methods_for_list(
+        request, method_ids, entity.id,
+    )?);
+    let name = Value::from(entity.name);
+
+    Ok(format!(
+        r#"{{{aliases}"disabled":{disabled},"merged_entity_ids":{merged},"mfa_method_ids":{methods},"name":{name}}}"#
+    ))
 }
 
 pub(super) fn list_names(request: &mut Request<'_>) -> Result<Reply, RequestError> {

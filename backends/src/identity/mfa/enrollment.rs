@@ -345,6 +345,26 @@ pub(in crate::identity) fn enrolled_methods(
     Ok(enrolled)
 }
 
+/// Like [`enrolled_methods`], for a cached list. The list depends on the range of all enrollments
+/// instead of on each one, so that a cache hit reads none of them.
+pub(in crate::identity) fn enrolled_methods_for_list(
+    request: &Request<'_>,
+    method_ids: &[String],
+    entity: EntityId,
+) -> Result<Vec<String>, RequestError> {
+    if method_ids.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let view = request.context.view;
+    let mark = view.mark_reads();
+    let enrolled = enrolled_methods(request, method_ids, entity)?;
+
+    view.forget_reads_since(mark);
+    request.depend_on_all::<Enrollment>();
+    Ok(enrolled)
+}
+
 /// Deletes the MFA records of an entity.
 pub(in crate::identity) fn delete_entity(
     request: &mut Request<'_>,

@@ -22,7 +22,9 @@ pub(crate) use self::{
     superseded::UserReport,
 };
 pub(super) use self::{
-    enrollment::{delete_entity, enrolled_methods, merge_entities, method_ids},
+    enrollment::{
+        delete_entity, enrolled_methods, enrolled_methods_for_list, merge_entities, method_ids,
+    },
     inheritance::delete_orphaned_enrollments,
     restore::correct_restore,
 };

@@ -266,6 +266,14 @@ fn entity_list_is_read_again_only_after_its_details_change() {
     cluster.enroll_only_entity();
     let (details, _) = listed(cluster, "entity", &ann);
     assert_eq!(details["mfa_method_ids"], json!([method["method_id"]]));
+    assert_eq!(listed(cluster, "entity", &ann).1, 0);
+
+    // This changes no row but the enrollment.
+    let enrollment = json!({"method_id": method["method_id"], "entity_id": ann});
+    let destroy = "identity/mfa/method/totp/admin-destroy";
+    cluster.write(destroy, enrollment).unwrap();
+    let (details, _) = listed(cluster, "entity", &ann);
+    assert_eq!(details["mfa_method_ids"], json!([]));
 
     cluster.delete_mount("auth/up");
     let (details, _) = listed(cluster, "entity", &ann);
