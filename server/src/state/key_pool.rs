@@ -20,13 +20,13 @@ use tracing::warn;
 use zeroize::Zeroizing;
 
 /// The name and the input of the computation that generates a key.
-type KeyKind = (&'static str, Vec<u8>);
+type GeneratorId = (&'static str, Vec<u8>);
 /// An encoded private key.
 type Key = Zeroizing<Vec<u8>>;
 
 /// The unused keys of an unsealed node.
 #[derive(Default)]
-pub(crate) struct KeyPool(Mutex<BTreeMap<KeyKind, Receiver<Key>>>);
+pub(crate) struct KeyPool(Mutex<BTreeMap<GeneratorId, Receiver<Key>>>);
 
 impl KeyPool {
     /// Removes and returns an output of `generate`, if one is ready. The first call for a kind of key
@@ -58,9 +58,13 @@ fn start_filling(generate: Computation, input: Vec<u8>, capacity: NonZero<usize>
             return;
         }
 
-        while let Some(key) = (generate.run)(&input)
-            && sender.send(key).is_ok()
-        {}
+        while let Some(key) = (generate.run)(&input) {
+            if sender.send(key).is_err() {
+                return;
+            }
+        }
+
+        warn!("failed to generate a key; RSA keys of its size are no longer pooled");
     };
 
     if let Err(error) = spawn_thread("key-pool", fill) {

@@ -61,7 +61,7 @@ fn standby_issues_unstored_certificates_itself() {
 
 /// The pool fills only on an idle core, so this test does not wait for its keys.
 #[test]
-fn only_leaf_keys_start_the_rsa_key_pool() {
+fn only_leaf_keys_start_the_rsa_key_pool_and_a_seal_stops_it() {
     run(async |scenario| {
         let mut cluster = single_node(scenario).await?;
         let threads = format!("/proc/{}/task", cluster.node_mut(0)?.process()?.pid());
@@ -85,6 +85,14 @@ fn only_leaf_keys_start_the_rsa_key_pool() {
 
         wait_until("one thread fills the pool", WAIT_TIMEOUT, async || match pool_threads() {
             Ok(1) => Ok(()),
+            other => Err(format!("{other:?}")),
+        })
+        .await?;
+
+        // The thread exits when the pool is dropped, but first completes a key at idle priority.
+        cluster.root_at(0)?.seal().await?;
+        wait_until("the pool's thread exits", 4 * WAIT_TIMEOUT, async || match pool_threads() {
+            Ok(0) => Ok(()),
             other => Err(format!("{other:?}")),
         })
         .await?;

@@ -85,14 +85,14 @@ impl KeyPair {
     /// Generates a key. The result is the same each time the request is planned.
     pub fn generate(request: &Request<'_>, kind: KeyKind) -> Result<Self, RequestError> {
         if kind.is_slow() {
-            return Self::generate_in_pool(request, kind);
+            return Self::generate_off_thread(request, kind);
         }
         let generated = request.remember(kind.name(), || generate(&generation_input(kind)));
         Self::decode(generated.ok_or(MALFORMED)?.as_slice()).map_err(|_| MALFORMED)
     }
 
     /// Like [`Self::generate`], but an RSA key may come from the node's key pool. Use it only for a
-    /// key that is returned to a client: a key that Tenure stores is not worth generating in advance.
+    /// key that is returned to a client: CA keys and transit keys must not come from the key pool.
     pub fn generate_leaf(request: &Request<'_>, kind: KeyKind) -> Result<Self, RequestError> {
         if !matches!(kind, KeyKind::Rsa(_)) {
             return Self::generate(request, kind);
@@ -102,7 +102,7 @@ impl KeyPair {
     }
 
     /// Like [`Self::generate`], but always in the compute pool, so that a rehearsal skips it.
-    pub fn generate_in_pool(request: &Request<'_>, kind: KeyKind) -> Result<Self, RequestError> {
+    pub fn generate_off_thread(request: &Request<'_>, kind: KeyKind) -> Result<Self, RequestError> {
         Self::decode(request.compute(GENERATE, generation_input(kind))?).map_err(|_| MALFORMED)
     }
 

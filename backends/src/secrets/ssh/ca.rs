@@ -129,7 +129,7 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
         (_, Some(private)) => keys::import(request, &PRIVATE_KEY, private.expose())?,
         (None | Some(true), None) if !has_input => {
-            KeyPair::generate_in_pool(request, keys::requested_kind(request, &KEY_TYPE)?)?
+            KeyPair::generate_off_thread(request, keys::requested_kind(request, &KEY_TYPE)?)?
         }
         (_, None) => {
             let problem = "is required to import a key";

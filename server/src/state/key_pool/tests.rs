@@ -1,7 +1,10 @@
 use std::{
     cell::RefCell,
     fs,
-    sync::mpsc::{RecvTimeoutError, Sender, channel},
+    sync::{
+        atomic::{AtomicUsize, Ordering},
+        mpsc::{RecvTimeoutError, Sender, channel},
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -74,14 +77,20 @@ impl Generator {
 }
 
 fn wait_for_key(pool: &KeyPool, generate: Computation, input: &[u8]) -> Key {
+    wait_for("no key was generated", || {
+        pool.take(generate, input, CAPACITY)
+    })
+}
+
+fn wait_for<T>(failure: &str, poll: impl Fn() -> Option<T>) -> T {
     let deadline = Instant::now() + TIMEOUT;
 
     loop {
-        if let Some(key) = pool.take(generate, input, CAPACITY) {
-            return key;
+        if let Some(value) = poll() {
+            return value;
         }
 
-        assert!(Instant::now() < deadline, "no key was generated");
+        assert!(Instant::now() < deadline, "{failure}");
         thread::park_timeout(Duration::from_millis(1));
     }
 }
@@ -103,18 +112,40 @@ fn each_key_is_taken_once_and_only_for_its_kind() {
 
 #[test]
 fn a_full_pool_generates_only_replacements() {
+    static GENERATED: AtomicUsize = AtomicUsize::new(0);
+    let instant: Computation = Computation {
+        name: "instant",
+        run: |_| {
+            // Each key is its thread's path under /proc. The limit stops a pool without a bound.
+            let thread = fs::read_link("/proc/thread-self").unwrap();
+            let key = Key::new(thread.into_os_string().into_encoded_bytes());
+            (GENERATED.fetch_add(1, Ordering::SeqCst) < 1_000).then_some(key)
+        },
+    };
     let pool = KeyPool::default();
-    let generator = Generator::start(&pool, b"bounded");
+
+    for taken in 1..=3 {
+        let key = wait_for_key(&pool, instant, b"");
+        let status = format!("/proc/{}/stat", str::from_utf8(&key).unwrap());
+        let expected = taken + CAPACITY.get();
+
+        // The generator never sleeps, so a sleeping thread waits for a free slot.
+        wait_for("the thread did not block on a full pool", || {
+            let is_full = GENERATED.load(Ordering::SeqCst) >= expected;
+            let status = fs::read_to_string(&status).expect("the thread has exited");
+            (is_full && status.contains(") S ")).then_some(())
+        });
+        assert_eq!(GENERATED.load(Ordering::SeqCst), expected);
+    }
+}
+
+#[test]
+fn dropping_a_full_pool_stops_its_thread() {
+    let pool = KeyPool::default();
+    let generator = Generator::start(&pool, b"full");
     for key in 0..3 {
         generator.generate(key);
     }
-
-    // Nothing signals that the thread is blocked, so this gives it time to start a fourth key.
-    let started = generator.started.recv_timeout(Duration::from_millis(200));
-    assert_eq!(started, Err(RecvTimeoutError::Timeout));
-
-    assert_eq!(generator.take(&pool), 0);
-    generator.generate(3);
 
     drop(pool);
     generator.assert_exits_without_starting_another_key();

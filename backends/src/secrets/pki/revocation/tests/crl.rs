@@ -118,6 +118,26 @@ fn cached_crl_is_never_stale() {
 }
 
 #[test]
+fn crl_whose_signature_was_not_committed_is_not_cached() {
+    let cluster = &mut cluster();
+    let calls = &ExternalCalls::default();
+    let serial = issue_and_revoke(cluster, "1h");
+    let before = cluster.store.records().clone();
+
+    let discarded: Result<(), RequestError> = cluster.commit(|context, random| {
+        let target = Target::find_unauthenticated(context, "pki/crl", Verb::Read, b"{}").unwrap();
+        let planned = target.run_unauthenticated(context, random, calls).unwrap();
+        assert!(!planned.txn.is_empty());
+
+        Err(RequestError::invalid("the transaction is discarded"))
+    });
+    assert!(discarded.is_err() && *cluster.store.records() == before);
+
+    assert_eq!(plan_fetch(cluster, calls).unwrap().serials, [serial]);
+    assert!(*cluster.store.records() != before, "no signature is stored");
+}
+
+#[test]
 fn cached_delta_crl_is_replaced_with_its_base() {
     let cluster = &mut cluster();
     let config = json!({"auto_rebuild": true, "enable_delta": true});
