@@ -8,7 +8,7 @@ use tenure_tests::server_cluster::Outcome;
 
 use super::{
     Arguments,
-    ratio::{Figure, Ratio},
+    ratio::{Figure, Ratio, Target},
     server::{PASSWORD, Server, run_command},
 };
 use crate::request::string_at;
@@ -43,13 +43,13 @@ pub async fn measure(arguments: &Arguments, dir: &Path) -> Outcome<Vec<Ratio>> {
             label: format!("CPU of the agent for {medium} secrets / `tenure run`"),
             measured: Figure::Millis(medium_ms),
             baseline: Figure::Millis(run_ms),
-            at_most: Some(TARGET),
+            target: Target::Required(TARGET),
         },
         Ratio {
             label: format!("CPU of the agent for {large} secrets / for {small}"),
             measured: Figure::Millis(large_ms),
             baseline: Figure::Millis(small_ms),
-            at_most: Some(GROWTH_TARGET),
+            target: Target::Required(GROWTH_TARGET),
         },
     ])
 }

@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::Outcome;
 use super::{
     Arguments,
     delay_proxy::DelayProxy,
-    ratio::{Figure, Ratio},
+    ratio::{Figure, Ratio, Target},
     server::{Server, run_command},
 };
 
@@ -42,7 +42,7 @@ pub async fn measure_kv_move(arguments: &Arguments, dir: &Path) -> Outcome<Vec<R
         label: "Serial round trips of `kv move` / secrets".to_owned(),
         measured: Figure::Count(trips),
         baseline: Figure::Count(secrets),
-        at_most: Some(KV_MOVE_TARGET),
+        target: Target::Required(KV_MOVE_TARGET),
     }])
 }
 
@@ -66,7 +66,7 @@ pub async fn measure_apply(arguments: &Arguments, dir: &Path) -> Outcome<Vec<Rat
         label: "Serial round trips of `apply` / new objects".to_owned(),
         measured: Figure::Count(trips),
         baseline: Figure::Count(services * OBJECTS_PER_SERVICE),
-        at_most: Some(APPLY_TARGET),
+        target: Target::Required(APPLY_TARGET),
     }])
 }
 

@@ -7,12 +7,13 @@ use std::{
 
 use bytes::Bytes;
 use http::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 use tenure_tests::server_cluster::Outcome;
+use tokio::time::sleep;
 
 use super::{
     Arguments,
-    ratio::{Figure, Ratio},
+    ratio::{Figure, Ratio, Target},
     server::Server,
 };
 use crate::{cpu_clock, http_cluster::Product, limits::CRL_ENTRY_BYTES_MIN};
@@ -23,7 +24,22 @@ const GROUPS: usize = 100;
 const CERTIFICATES: usize = 1_000;
 /// How long each server repeats a request in one round.
 const ROUND_TIME: Duration = Duration::from_millis(200);
+/// The number of writes in one round, each followed by a read.
+const ROUND_WRITES: u32 = 5;
+/// How long a server gets to finish earlier work, such as a write's, before a read is timed.
+const SETTLE_TIME: Duration = Duration::from_millis(20);
 const TARGET: f64 = 1.0;
+
+/// Returns the path and the body of the write with the given number.
+type Write = fn(u32) -> (&'static str, Value);
+
+/// A request to measure.
+struct Read {
+    description: String,
+    path: &'static str,
+    /// A write that invalidates the cached response, if the first read after one is measured too.
+    write: Option<Write>,
+}
 
 pub async fn measure_identity(arguments: &Arguments, dir: &Path) -> Outcome<Vec<Ratio>> {
     let Some(openbao) = &arguments.openbao else {
@@ -37,14 +53,16 @@ pub async fn measure_identity(arguments: &Arguments, dir: &Path) -> Outcome<Vec<
     }
 
     let reads = [
-        (
-            format!("a list of {groups} groups of {entities}"),
-            "identity/group/id?list=true",
-        ),
-        (
-            format!("a list of {entities} entities"),
-            "identity/entity/id?list=true",
-        ),
+        Read {
+            description: format!("a list of {groups} groups of {entities}"),
+            path: "identity/group/id?list=true",
+            write: Some(|n| ("identity/group/name/g0", metadata(n))),
+        },
+        Read {
+            description: format!("a list of {entities} entities"),
+            path: "identity/entity/id?list=true",
+            write: Some(|n| ("identity/entity/name/e0", metadata(n))),
+        },
     ];
     compare(arguments, &servers, &reads).await
 }
@@ -61,13 +79,27 @@ pub async fn measure_pki(arguments: &Arguments, dir: &Path) -> Outcome<Vec<Ratio
     }
 
     let reads = [
-        (
-            format!("a list of {count} certificates"),
-            "pki/certs?list=true",
-        ),
-        (format!("a CRL of {count} entries"), "pki/crl"),
+        Read {
+            description: format!("a list of {count} certificates"),
+            path: "pki/certs?list=true",
+            write: Some(|_| certificate_request()),
+        },
+        Read {
+            description: format!("a CRL of {count} entries"),
+            path: "pki/crl",
+            write: None,
+        },
     ];
     compare(arguments, &servers, &reads).await
+}
+
+/// Returns an update that differs for each number.
+fn metadata(number: u32) -> Value {
+    json!({ "metadata": { "write": number.to_string() } })
+}
+
+fn certificate_request() -> (&'static str, Value) {
+    ("pki/issue/web", json!({ "common_name": "a.example.com" }))
 }
 
 /// Creates groups that each contain all entities.
@@ -90,8 +122,7 @@ async fn create_groups(server: &Server, groups: usize, entities: usize) -> Outco
 
 async fn issue_and_revoke(server: &Server, count: usize) -> Outcome<()> {
     server.set_up_pki("ec").await?;
-    let request = ("pki/issue/web", json!({ "common_name": "a.example.com" }));
-    let issued = server.write_all(vec![request; count]).await?;
+    let issued = server.write_all(vec![certificate_request(); count]).await?;
 
     // Without `auto_rebuild`, OpenBao would build a CRL for each revocation.
     let auto_rebuild = |is_on: bool| json!({ "auto_rebuild": is_on });
@@ -115,41 +146,75 @@ async fn issue_and_revoke(server: &Server, count: usize) -> Outcome<()> {
     server.check_key_count("pki/certs", count + 1).await
 }
 
-/// Measures each read, which is a description and a path.
+/// Measures each read when it is repeated, and when it follows a write.
 async fn compare(
     arguments: &Arguments,
     servers: &[Server; 2],
-    reads: &[(String, &str)],
+    reads: &[Read],
 ) -> Outcome<Vec<Ratio>> {
     let mut ratios = Vec::new();
 
-    for (description, path) in reads {
-        let [tenure, openbao] = arguments
-            .take_turns(async |index| read_cpu_ms(&servers[index], path).await)
-            .await?;
-
-        ratios.push(Ratio {
-            label: format!("CPU of {description} / OpenBao"),
+    for read in reads {
+        let ratio = |case: &str, [tenure, openbao]: [f64; 2], target| Ratio {
+            label: format!("CPU of {}, {case} / OpenBao", read.description),
             measured: Figure::Millis(tenure),
             baseline: Figure::Millis(openbao),
-            at_most: Some(TARGET),
-        });
+            target,
+        };
+
+        let repeated = arguments
+            .take_turns(async |index| read_cpu_ms(&servers[index], read.path, ROUND_TIME).await)
+            .await?;
+        ratios.push(ratio("repeated", repeated, Target::Required(TARGET)));
+
+        if let Some(write) = read.write {
+            let first = measure_after_writes(arguments, servers, read.path, write).await?;
+            ratios.push(ratio("after a write", first, Target::Advisory(TARGET)));
+        }
     }
 
     Ok(ratios)
 }
 
-/// Repeats a read for one round, and returns the server's mean CPU time.
-async fn read_cpu_ms(server: &Server, path: &str) -> Outcome<f64> {
+/// Returns each server's CPU time for the first read after a write, excluding the write's.
+async fn measure_after_writes(
+    arguments: &Arguments,
+    servers: &[Server; 2],
+    path: &str,
+    write: Write,
+) -> Outcome<[f64; 2]> {
+    let mut writes = 0;
+
+    let round = async |index: usize| {
+        let server = &servers[index];
+        let mut total_ms = 0.0;
+
+        for _ in 0..ROUND_WRITES {
+            writes += 1;
+            let (write_path, body) = write(writes);
+            server.write(write_path, body).await?;
+
+            total_ms += read_cpu_ms(server, path, Duration::ZERO).await?;
+        }
+
+        Ok(total_ms / f64::from(ROUND_WRITES))
+    };
+
+    arguments.take_turns(round).await
+}
+
+/// Reads at least once and until `duration` has passed, and returns the server's mean CPU time.
+async fn read_cpu_ms(server: &Server, path: &str, duration: Duration) -> Outcome<f64> {
     let cluster = &server.cluster;
     let node = cluster.active().await?;
     let mut http = node.api.connect().await?;
     let path = format!("/v1/{path}");
+    sleep(SETTLE_TIME).await;
 
     let started = Instant::now();
     let cpu_before = cpu_clock::process_time(node.process.pid())?;
     let mut reads = 0;
-    while reads == 0 || started.elapsed() < ROUND_TIME {
+    while reads == 0 || started.elapsed() < duration {
         let response = http.call(Method::GET, &path, &cluster.root, Bytes::new());
         match response.await? {
             (200, _) => reads += 1,

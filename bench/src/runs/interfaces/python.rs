@@ -6,7 +6,7 @@ use tenure_tests::server_cluster::Outcome;
 
 use super::{
     Arguments,
-    ratio::{Figure, Ratio},
+    ratio::{Figure, Ratio, Target},
     server::{Server, run_command},
 };
 
@@ -44,6 +44,6 @@ pub async fn measure(arguments: &Arguments, dir: &Path) -> Outcome<Vec<Ratio>> {
         label: "CPU of a read with Python's asyncio client / blocking client".to_owned(),
         measured: Figure::Millis(asyncio),
         baseline: Figure::Millis(blocking),
-        at_most: Some(TARGET),
+        target: Target::Required(TARGET),
     }])
 }

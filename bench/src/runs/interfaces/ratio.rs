@@ -31,14 +31,23 @@ impl Figure {
     }
 }
 
+/// The highest ratio that passes.
+#[derive(Clone, Copy)]
+pub enum Target {
+    None,
+    /// A miss fails the run.
+    Required(f64),
+    /// A miss is only marked in the table.
+    Advisory(f64),
+}
+
 /// A figure of Tenure's, beside the one that it is divided by.
 pub struct Ratio {
     /// What was measured, and what the baseline is.
     pub label: String,
     pub measured: Figure,
     pub baseline: Figure,
-    /// The highest ratio that passes, if there is a target.
-    pub at_most: Option<f64>,
+    pub target: Target,
 }
 
 impl Ratio {
@@ -48,11 +57,16 @@ impl Ratio {
     pub fn add_to(self, report: &mut Report) {
         let ratio = self.measured.value() / self.baseline.value();
 
-        let mut target = "–".to_owned();
-        if let Some(limit) = self.at_most {
-            target = format!("at most {limit}×");
-            report.check_target(&self.label, &target, ratio <= limit);
-        }
+        let target = match self.target {
+            Target::None => "–".to_owned(),
+            Target::Required(limit) => {
+                let target = format!("at most {limit}×");
+                report.check_target(&self.label, &target, ratio <= limit);
+                target
+            }
+            Target::Advisory(limit) if ratio <= limit => format!("at most {limit}× (advisory)"),
+            Target::Advisory(limit) => format!("at most {limit}× (advisory, MISSED)"),
+        };
 
         report.add_row(&[
             self.label,
@@ -70,12 +84,12 @@ mod tests {
 
     #[test]
     fn a_high_or_undefined_ratio_fails_the_run() {
-        let passes = |measured, baseline, at_most| {
+        let passes = |measured, baseline, target| {
             let ratio = Ratio {
                 label: "work".to_owned(),
                 measured: Figure::Millis(measured),
                 baseline: Figure::Millis(baseline),
-                at_most,
+                target,
             };
 
             let mut report = Report::default();
@@ -83,9 +97,10 @@ mod tests {
             report.finish(None).is_ok()
         };
 
-        assert!(passes(4.0, 2.0, Some(2.0)));
-        assert!(passes(5.0, 2.0, None));
-        assert!(!passes(5.0, 2.0, Some(2.0)));
-        assert!(!passes(0.0, 0.0, Some(2.0)));
+        assert!(passes(4.0, 2.0, Target::Required(2.0)));
+        assert!(passes(5.0, 2.0, Target::None));
+        assert!(passes(5.0, 2.0, Target::Advisory(2.0)));
+        assert!(!passes(5.0, 2.0, Target::Required(2.0)));
+        assert!(!passes(0.0, 0.0, Target::Required(2.0)));
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::{
     Arguments,
     arguments::medians_in_turn,
-    ratio::{Figure, Ratio},
+    ratio::{Figure, Ratio, Target},
     server::Server,
 };
 use crate::{
@@ -53,7 +53,7 @@ pub async fn measure(arguments: &Arguments, dir: &Path) -> Outcome<Vec<Ratio>> {
             label: format!("Latency of an RSA certificate, one a second, {node} / Vault"),
             measured: Figure::Millis(tenure),
             baseline: Figure::Millis(vault),
-            at_most: Some(LATENCY_TARGET),
+            target: Target::Required(LATENCY_TARGET),
         });
     }
 
@@ -66,7 +66,7 @@ pub async fn measure(arguments: &Arguments, dir: &Path) -> Outcome<Vec<Ratio>> {
         label: format!("Sustained rate over {keys} RSA certificates / Vault"),
         measured: Figure::Rate(tenure),
         baseline: Figure::Rate(vault),
-        at_most: None,
+        target: Target::None,
     });
     Ok(ratios)
 }

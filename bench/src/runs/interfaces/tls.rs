@@ -6,7 +6,7 @@ use tenure_tests::server_cluster::Outcome;
 
 use super::{
     Arguments,
-    ratio::{Figure, Ratio},
+    ratio::{Figure, Ratio, Target},
     server::{PASSWORD, Server, run_command},
 };
 use crate::http_cluster::Certificates;
@@ -31,7 +31,7 @@ pub async fn measure(arguments: &Arguments, dir: &Path) -> Outcome<Vec<Ratio>> {
         label: "CPU of `kv get` over TLS / without TLS".to_owned(),
         measured: Figure::Millis(with_tls),
         baseline: Figure::Millis(without_tls),
-        at_most: Some(TARGET),
+        target: Target::Required(TARGET),
     }])
 }
 
