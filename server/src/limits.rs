@@ -14,14 +14,14 @@ pub const LEADERSHIP_TRANSFER_MS_MAX: u64 = 5_000;
 /// has no timeout.
 pub const RUNTIME_SHUTDOWN_MS_MAX: u64 = 1_000;
 
-/// Maximum number of slow requests that are logged in [`SLOW_REQUEST_WINDOW_MS`].
+/// Maximum number of slow requests of authenticated callers that are logged in a second.
 pub const SLOW_REQUEST_LINES_MAX: u32 = 10;
-/// The window of that limit. It keeps the lines below the log's own limit for one call site.
-pub const SLOW_REQUEST_WINDOW_MS: u64 = 15_000;
+/// The window in which as many slow requests of unauthenticated callers are logged.
+pub const SLOW_REQUEST_UNAUTHENTICATED_WINDOW_MS: u64 = 15_000;
 /// Maximum number of sampled requests that a node exports in a second. As many slow requests are
 /// exported in addition.
 pub const TRACES_PER_SECOND_MAX: u32 = 100;
-/// Maximum number of a request's stages that become spans. Later ones count only in the totals.
+/// Maximum number of a request's stages that become spans. The others count only in the totals.
 pub const TRACE_STAGE_SPANS_MAX: usize = 32;
 /// Maximum number of requests that wait for the collector. Each takes at most 2 KiB.
 pub const TRACE_QUEUE_MAX: usize = 1_024;

@@ -379,7 +379,7 @@ server:
     # Rules that replace the default for clients, which allows port 8200 from any address.
     ingress: []
     # If set, pods can reach only each other and these destinations. Include DNS, the
-    # Kubernetes API and the collectors of audit.devices and of traces.
+    # Kubernetes API, the collectors of audit.devices, and the trace collector.
     egress: []
     # The namespace that may scrape metrics.
     monitoringNamespace: monitoring

@@ -434,12 +434,17 @@ pub(super) mod tests {
                     }
                     tracing::debug!(target: "tenure_x", "asked for");
                 }
+                for _ in 0..2 {
+                    tracing::warn!(target: crate::telemetry::SLOW_REQUEST_TARGET, "slow request");
+                }
                 handle.flush();
             });
             handle.flush_completely();
             let text = String::from_utf8(seen.lock().unwrap().clone()).unwrap();
             let lines = |part: &str| text.lines().filter(|line| line.contains(part)).count();
             assert_eq!(lines("asked for"), 1_000);
+            assert_eq!(lines("slow request"), 2);
+            assert_eq!(lines("suppressed repeats"), 2);
             // One line per peer, plus one summary per peer at the end.
             assert_eq!(lines("no answer"), 4, "{text}");
             let counted = text.lines().filter(|line| line.contains("left_out"));

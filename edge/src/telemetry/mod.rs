@@ -13,5 +13,6 @@ pub use metrics::{
     ConnectionGuard, InflightGuard, LATENCY_SECONDS, ListenerMetrics, MethodName, Metrics,
     ShedReason, code_name,
 };
+pub use repeats::SLOW_REQUEST_TARGET;
 pub use scrape::{MetricsListener, OPEN_METRICS, serve_metrics};
 pub use summary::summary;

@@ -22,6 +22,9 @@ use crate::limits::{
     LOG_REPEAT_TEXT_BYTES_MAX, LOG_REPEATS_TRACKED_MAX,
 };
 
+/// The target of the slow request log. It has its own rate limit, so it is never suppressed here.
+pub const SLOW_REQUEST_TARGET: &str = "tenure::slow_request";
+
 /// The deduplication window.
 const WINDOW: Duration = Duration::from_millis(LOG_REPEAT_MS);
 /// Numbers with at least this many digits are ignored when comparing messages. They are usually
@@ -167,7 +170,7 @@ impl Repeats {
 /// Returns how often the same text may be logged per window. `None` means no limit.
 fn repeat_limit(metadata: &Metadata<'_>) -> Option<u32> {
     match *metadata.level() {
-        _ if metadata.target() == module_path!() => None,
+        _ if [module_path!(), SLOW_REQUEST_TARGET].contains(&metadata.target()) => None,
         Level::WARN | Level::ERROR => Some(1),
         // State changes such as sealed, unsealed, sealed are each worth logging.
         Level::INFO if metadata.target().starts_with(TENURE_TARGET_PREFIX) => {

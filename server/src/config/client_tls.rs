@@ -45,7 +45,11 @@ impl ClientTls {
     }
 }
 
-fn read_pem(setting: &str, path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
+/// Reads the PEM file of the configuration key `setting`.
+///
+/// # Errors
+/// The file is unreadable or empty.
+pub(crate) fn read_pem(setting: &str, path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
     let pem = std::fs::read(path).map(Zeroizing::new);
     let pem = pem.map_err(|error| format!("{setting}: {}: {error}", path.display()))?;
     if pem.is_empty() {

@@ -48,6 +48,7 @@ pub use audit::{
 pub use aws_seal::AwsKmsSeal;
 pub use changes::{matching_listeners, needs_restart};
 pub use client_tls::ClientTls;
+pub(crate) use client_tls::read_pem;
 pub(crate) use cloud_seal::METADATA_ENDPOINT;
 pub use cloud_seal::{AzureIdentity, AzureKeyVaultSeal, ClientCredential, GcpKmsSeal};
 pub use initialize::{EvalType, Expression, InitializeRequest, InitializeStanza, Source};

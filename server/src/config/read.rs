@@ -439,7 +439,7 @@ pub(super) fn read_seal(
     })
 }
 
-/// Replaces a setting with that of a later file, if the file has it.
+/// Replaces a setting with a later file's value, if that file sets it.
 pub(super) fn overwrite<T>(slot: &mut Option<T>, later: Option<T>) {
     if later.is_some() {
         *slot = later;

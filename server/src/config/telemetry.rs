@@ -17,7 +17,7 @@ pub struct TelemetryConfig {
     pub prometheus_address: Option<SocketAddr>,
     /// `slow_request_threshold`: the duration from which a request is logged and exported.
     pub slow_request_threshold: Duration,
-    /// The collector of traces, if `otlp_endpoint` is set.
+    /// The trace collector, if `otlp_endpoint` is set.
     pub otlp: Option<OtlpConfig>,
 }
 

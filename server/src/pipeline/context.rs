@@ -75,7 +75,7 @@ pub struct Context {
     /// Collects the details for the request's audit records.
     pub audit: AuditCollector,
     /// Records the request's stages, once [`Pipeline::start_timeline`](super::Pipeline::start_timeline)
-    /// has set it. Streams and snapshots have none.
+    /// has set it. Snapshots and open streams have none.
     pub timeline: Timeline,
 }
 

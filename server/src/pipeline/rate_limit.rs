@@ -116,7 +116,7 @@ impl Pipeline {
     }
 
     /// Runs `read` on this node's state, if that is readable and has the namespace.
-    pub(super) fn peek_in_namespace<T>(
+    fn peek_in_namespace<T>(
         &self,
         path: &str,
         read: impl FnOnce(token::Context<'_>) -> Option<T>,

@@ -89,7 +89,11 @@ impl Pipeline {
         }
 
         context.timeline.enter(Stage::Forward);
-        self.authenticate_for_trace(context);
+        if context.timeline.has_collector() {
+            // The call may revoke its own token.
+            self.authenticate_for_trace(context);
+        }
+
         self.check_for_older_leader(call, context).await?;
         self.capture_audit_headers(context);
 

@@ -4,7 +4,6 @@
 use std::thread;
 
 use prost::Message;
-use tenure_core::{mount::mount_for_path, types::Path};
 use tenure_proto::{Rpc, v1};
 use tokio::time::Instant;
 use tonic::{Code, Status};
@@ -25,19 +24,11 @@ impl Pipeline {
         context.timeline = Timeline::start(tracer, call.kind().method, &context.trace_id, parent);
     }
 
-    /// Allows the export of a call that this node has not planned, if its token is valid here.
+    /// Marks a call that this node has not planned as authenticated, if its token is valid here.
     pub(super) fn authenticate_for_trace(&self, context: &Context) {
-        if context.timeline.awaits_authentication() && self.identify_locally(context).is_some() {
+        if !context.timeline.is_authenticated() && self.identify_locally(context).is_some() {
             context.timeline.set_authenticated();
         }
-    }
-
-    fn backend_type(&self, call: &dyn AnyCall, context: &Context) -> Option<String> {
-        let path = Path::parse_logical(call.path().trim_end_matches('/')).ok()?;
-
-        self.peek_in_namespace(context.requested_namespace.path(), |context| {
-            Some(mount_for_path(context, &path).ok()??.backend.clone())
-        })
     }
 }
 
@@ -64,7 +55,8 @@ impl<'a> TimedCall<'a> {
 
         let timeline = &self.context.timeline;
         if let Ok(response) = result
-            && timeline.awaits_authentication()
+            && !timeline.is_authenticated()
+            && timeline.may_be_reported()
             && is_login(self.call, response)
         {
             timeline.set_authenticated();
@@ -79,9 +71,14 @@ impl Drop for TimedCall<'_> {
             return timeline.finish(Code::Internal);
         }
 
-        if timeline.is_export_candidate() {
+        if timeline.may_be_reported() {
             self.pipeline.authenticate_for_trace(self.context);
-            timeline.set_backend(self.pipeline.backend_type(self.call, self.context));
+
+            if timeline.has_collector() && timeline.is_authenticated() {
+                let namespace = &self.context.requested_namespace;
+                let backend = namespace.mount_type(&self.pipeline.state, &self.call.path());
+                timeline.set_backend(backend);
+            }
         }
 
         timeline.finish(match self.code {
@@ -92,13 +89,18 @@ impl Drop for TimedCall<'_> {
     }
 }
 
-/// Returns whether a successful call has logged its caller in.
+/// Returns whether a successful call has logged its caller in, without wrapping the response.
 fn is_login(call: &dyn AnyCall, response: &CallResponse) -> bool {
+    let encoded = || Zeroizing::new(response.encode());
+
     match call.kind().method {
-        v1::LoginRequest::METHOD | v1::ValidateMfaRequest::METHOD => true,
-        v1::WriteRequest::METHOD if response.wrap_info().is_none() => {
-            let encoded = Zeroizing::new(response.encode());
-            v1::WriteResponse::decode(encoded.as_slice()).is_ok_and(|write| write.auth.is_some())
+        _ if response.wrap_info().is_some() => false,
+        v1::LoginRequest::METHOD => true,
+        v1::ReadRequest::METHOD => {
+            v1::ReadResponse::decode(encoded().as_slice()).is_ok_and(|read| read.auth.is_some())
+        }
+        v1::WriteRequest::METHOD => {
+            v1::WriteResponse::decode(encoded().as_slice()).is_ok_and(|write| write.auth.is_some())
         }
         _ => false,
     }

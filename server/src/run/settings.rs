@@ -37,7 +37,7 @@ enum TtlErrors {
     Config(#[from] TtlConfigError),
 }
 
-/// Returns the collector of traces, if there is one. This reads its files.
+/// Returns the trace collector, if there is one. This reads its files.
 pub(super) fn trace_collector(config: &Config) -> Result<Option<Collector>, RunError> {
     let collector = config.telemetry.otlp.as_ref().map(Collector::load);
     collector.transpose().map_err(RunError::Telemetry)

@@ -5,11 +5,7 @@
 use http::StatusCode;
 use serde_json::json;
 use tenure_backends::unsupported::Unsupported;
-use tenure_core::{
-    mount::mount_for_path,
-    token::Context,
-    types::{Path, limits::PAGE_ROWS_MAX},
-};
+use tenure_core::types::limits::PAGE_ROWS_MAX;
 use tenure_proto::v1;
 use tonic::Code;
 
@@ -21,32 +17,13 @@ use super::{
     route::{LOGICAL, Route, delete, list, patch, read, scan, write},
     seconds, token, unsupported,
 };
-use crate::{error::Error, pipeline::RequestedNamespace, state::State};
+use crate::error::Error;
 
 /// The content type of a PATCH.
 const MERGE_PATCH: &[u8] = b"application/merge-patch+json";
 
 fn path(input: &Input) -> String {
     input.capture().unwrap_or_default().to_owned()
-}
-
-/// Returns the type of the mount that serves a path, or an empty string if this node does not have
-/// the mount yet. Call it only for a request that has succeeded.
-pub fn mount_type(state: &State, requested: &RequestedNamespace, path: &str) -> String {
-    let find = |root: Context<'_>| {
-        let path = Path::parse_logical(path.trim_end_matches('/')).ok()?;
-        let (namespace, _) = requested.locate(root, "")?;
-        let mount = root
-            .in_namespace(&namespace, |context| mount_for_path(context, &path))
-            .ok()??;
-        Some(mount.backend.clone())
-    };
-    // Mount listings show the backends under `sys/` as one mount.
-    if path.starts_with("sys/") {
-        "system".to_owned()
-    } else {
-        state.try_read_local(find).unwrap_or_default()
-    }
 }
 
 impl HttpCall for v1::ReadRequest {

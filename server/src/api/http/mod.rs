@@ -120,7 +120,11 @@ async fn serve(
 
     reply.add_rate_limits(&headers);
     if let (route::LOGICAL, Some(path)) = (input.pattern, input.capture()) {
-        reply.set_mount_type(|| logical::mount_type(&pipeline.state, &namespace, path));
+        reply.set_mount_type(|| {
+            namespace
+                .mount_type(&pipeline.state, path)
+                .unwrap_or_default()
+        });
     } else if input.pattern.starts_with("/v1/auth/token/") {
         reply.set_mount_type(|| "token".to_owned());
     }

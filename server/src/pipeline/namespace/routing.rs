@@ -7,8 +7,9 @@
 use http::Extensions;
 use tenure_backends::{Target, Verb};
 use tenure_core::{
+    mount::mount_for_path,
     namespace, token,
-    types::{Namespace, TokenId, split_first_segment},
+    types::{Namespace, Path, TokenId, split_first_segment},
 };
 use tenure_edge::listen::Deadline;
 use tenure_proto::{Rpc, v1};
@@ -23,6 +24,7 @@ use crate::{
     error::Error,
     pipeline::{AnyCall, Pipeline, forward::has_reason, token_from_metadata},
     reason,
+    state::State,
 };
 
 impl Pipeline {
@@ -115,6 +117,22 @@ impl RequestedNamespace {
             .in_namespace(&base, |context| split(context, path))
             .ok()?;
         Some(found.unwrap_or((base, path)))
+    }
+
+    /// Returns the type of the mount that serves a local path, if this node has the mount. This
+    /// checks no permission.
+    pub fn mount_type(&self, state: &State, path: &str) -> Option<String> {
+        // Mount listings show the backends under `sys/` as one mount.
+        if path.starts_with("sys/") {
+            return Some("system".to_owned());
+        }
+
+        let path = Path::parse_logical(path.trim_end_matches('/')).ok()?;
+        state.try_read_local(|root| {
+            let (namespace, _) = self.locate(root, "")?;
+            let mount = root.in_namespace(&namespace, |context| mount_for_path(context, &path));
+            Some(mount.ok()??.backend.clone())
+        })
     }
 }
 

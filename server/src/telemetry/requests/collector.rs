@@ -17,7 +17,7 @@ use tenure_outbound::{
 use zeroize::Zeroizing;
 
 use crate::{
-    config::{KeySource, OtlpConfig},
+    config::{KeySource, OtlpConfig, read_pem},
     limits::{TRACE_EXPORT_MS_MAX, TRACE_EXPORT_RETRIES_MAX},
 };
 
@@ -55,8 +55,12 @@ impl Collector {
         headers.push(("content-type".to_owned(), content_type));
 
         let ca = match &config.ca_file {
-            Some(path) => read_ca(path).map_err(|problem| format!("otlp_ca_file: {problem}"))?,
-            None => Vec::new(),
+            Some(path) => {
+                let pem = read_pem("otlp_ca_file", path)?;
+                tenure_pem::certificates(&pem).map_err(|error| format!("otlp_ca_file: {error}"))?;
+                pem
+            }
+            None => Zeroizing::default(),
         };
         let client = HttpClient::with_pem(&config.endpoint, &ca, None, None, false)
             .map_err(|problem| format!("otlp_endpoint: {problem}"))?;
@@ -108,14 +112,6 @@ impl Collector {
             _ => Ok(()),
         }
     }
-}
-
-fn read_ca(path: &Path) -> Result<Vec<u8>, String> {
-    let name = path.display();
-    let pem = std::fs::read(path).map_err(|error| format!("failed to read {name}: {error}"))?;
-
-    tenure_pem::certificates(&pem).map_err(|error| format!("{name}: {error}"))?;
-    Ok(pem)
 }
 
 /// Reads a file with one `Name: value` on each line.

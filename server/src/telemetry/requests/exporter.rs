@@ -99,12 +99,12 @@ impl Exporter {
         self.has_traces.notified().await;
     }
 
-    /// Sends the oldest traces. Returns whether more are queued.
-    pub async fn send_batch(&self, collector: Option<Arc<Collector>>) -> bool {
+    /// Sends the oldest traces. Returns their number.
+    pub async fn send_batch(&self, collector: Option<Arc<Collector>>) -> usize {
         let batch = self.take_batch();
-        let count = batch.len() as u64;
-        if batch.is_empty() {
-            return false;
+        let count = batch.len();
+        if count == 0 {
+            return 0;
         }
 
         let result = match collector {
@@ -113,15 +113,15 @@ impl Exporter {
         };
         match result {
             Ok(()) => {
-                self.exported.inc_by(count);
+                self.exported.inc_by(count as u64);
             }
             Err(problem) => {
                 tracing::warn!(problem, "failed to export traces; dropping them");
-                self.count_dropped(DropReason::ExportFailed, count);
+                self.count_dropped(DropReason::ExportFailed, count as u64);
             }
         }
 
-        !self.lock().is_empty()
+        count
     }
 
     fn take_batch(&self) -> Vec<Trace> {

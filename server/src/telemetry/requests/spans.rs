@@ -120,6 +120,10 @@ fn request_attributes(record: &RequestRecord) -> Vec<KeyValue> {
     if record.omitted_intervals > 0 {
         let count = Value::IntValue(record.omitted_intervals.into());
         attributes.push(attribute("tenure.omitted_spans", count));
+        attributes.push(string_attribute(
+            "tenure.stages_ms",
+            &record.totals.to_string(),
+        ));
     }
 
     attributes

@@ -1,6 +1,10 @@
 //! Tests of timelines, their export, and its limits.
 
-use std::{fs, sync::Arc, time::Duration};
+use std::{
+    fs,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use http::HeaderMap;
 use tenure_edge::telemetry::Metrics;
@@ -8,11 +12,13 @@ use tenure_url::HttpUrl;
 use tokio::time::{advance, pause, resume};
 use tonic::Code;
 
-use super::{tracer::WindowLimit, *};
+use super::*;
 use crate::{
     config::OtlpConfig,
-    effects::mock_server::scripted_server,
-    limits::{TRACE_QUEUE_MAX, TRACES_PER_SECOND_MAX},
+    effects::mock_server::{mock_server, scripted_server},
+    limits::{
+        SLOW_REQUEST_LINES_MAX, TRACE_QUEUE_MAX, TRACE_STAGE_SPANS_MAX, TRACES_PER_SECOND_MAX,
+    },
 };
 
 const SAMPLED: &str = "00-0af7651916cd43dd8448eb211c80319c-00ad6b7169203331-01";
@@ -118,10 +124,12 @@ async fn stages_are_summed_until_the_last_clone_is_dropped() {
         advance(SLOW).await;
     }
 
-    // The caller's deadline passes, and a task continues to wait for the external system.
+    // The caller's deadline passes, and a task continues through both of its stages.
     let task = request.clone();
     request.enter(Stage::Audit);
     advance(SLOW).await;
+    task.enter(Stage::Commit);
+    request.enter(Stage::Audit);
     request.finish(Code::DeadlineExceeded);
     drop(request);
     advance(2 * SLOW).await;
@@ -129,7 +137,7 @@ async fn stages_are_summed_until_the_last_clone_is_dropped() {
 
     drop(task);
     let stages = ["read", "commit", "external", "audit", "plan"].map(|name| node.stage(name));
-    let expected = [(1.0, 2.0), (1.0, 1.0), (1.0, 3.0), (1.0, 1.0), (0.0, 0.0)];
+    let expected = [(1.0, 2.0), (1.0, 3.0), (1.0, 2.0), (0.0, 0.0), (0.0, 0.0)];
     assert_eq!(stages, expected);
 }
 
@@ -151,6 +159,55 @@ async fn only_a_node_with_a_collector_becomes_the_parent() {
     assert_eq!((child.trace_id, child.is_sampled), (caller.trace_id, true));
     assert_ne!(child.span_id, caller.span_id);
     assert!(!forwarded(&exporting, "").unwrap().is_sampled);
+}
+
+#[tokio::test]
+async fn the_forwarded_span_is_kept_beyond_the_limit() {
+    let node = node_with_collector().await;
+    let timeline = node.start(SAMPLED);
+    for _ in 0..TRACE_STAGE_SPANS_MAX {
+        timeline.enter(Stage::Read);
+        timeline.enter(Stage::Wait);
+    }
+
+    timeline.enter(Stage::Forward);
+    let parent = timeline.forwarded_context().unwrap();
+    timeline.enter(Stage::Audit);
+    timeline.enter(Stage::Node);
+
+    let trace = spans::Trace {
+        record: timeline.take_record(),
+        ended: SystemTime::now(),
+    };
+    let request = spans::export_request("n1", vec![trace]);
+    let spans = &request.resource_spans[0].scope_spans[0].spans;
+    assert_eq!(spans.len(), 1 + TRACE_STAGE_SPANS_MAX);
+    assert_eq!(spans.last().unwrap().span_id, parent.span_id);
+
+    let attributes = &spans[0].attributes;
+    assert!(attributes.iter().any(|pair| pair.key == "tenure.stages_ms"));
+}
+
+#[tokio::test]
+async fn a_trace_that_arrives_during_an_export_waits_for_the_next_batch() {
+    let node = Arc::new(Node::new(None));
+    let mut busy_node = Some(Arc::clone(&node));
+    let (url, _) = mock_server(move |_| {
+        if let Some(node) = busy_node.take() {
+            node.start(SAMPLED).set_authenticated();
+        }
+        ""
+    })
+    .await;
+    node.tracer
+        .configure(SLOW, Collector::load(&otlp(&url)).ok());
+
+    node.start(SAMPLED).set_authenticated();
+    node.tracer.send_backlog().await;
+    assert_eq!(node.metric("traces_exported_total"), 1.0);
+
+    node.tracer.flush().await;
+    assert_eq!(node.metric("traces_exported_total"), 2.0);
 }
 
 #[tokio::test]
@@ -201,15 +258,18 @@ async fn the_rate_and_the_queue_are_bounded() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_next_window_reports_the_rejected_events() {
-    let limit = WindowLimit::new(2, SLOW);
-    assert_eq!(
-        [(); 4].map(|()| limit.admit()),
-        [Some(0), Some(0), None, None]
-    );
+async fn unauthenticated_callers_have_their_own_log_limit() {
+    let tracer = Node::new(None).tracer;
+    for is_authenticated in [false, true] {
+        for _ in 0..SLOW_REQUEST_LINES_MAX {
+            assert_eq!(tracer.admit_line(is_authenticated), Some(0));
+        }
+        assert_eq!(tracer.admit_line(is_authenticated), None);
+    }
 
-    advance(SLOW).await;
-    assert_eq!([(); 3].map(|()| limit.admit()), [Some(2), Some(0), None]);
+    advance(Duration::from_secs(1)).await;
+    let admitted = [true, true, false].map(|is_authenticated| tracer.admit_line(is_authenticated));
+    assert_eq!(admitted, [Some(1), Some(0), None]);
 }
 
 #[tokio::test]

@@ -91,7 +91,7 @@ impl fmt::Display for StageTotals {
     }
 }
 
-/// One uninterrupted stay in a stage. Its times count from the start of the request.
+/// An uninterrupted period in one stage. Its times are relative to the start of the request.
 pub(super) struct Interval {
     pub stage: Stage,
     pub start: Duration,
@@ -118,9 +118,9 @@ pub(super) struct RequestRecord {
     pub attempts: u32,
     pub duration: Duration,
     pub totals: StageTotals,
-    /// The first intervals. Empty unless the node has a collector.
+    /// The intervals that become spans. Empty unless the node has a collector.
     pub intervals: Vec<Interval>,
-    /// The number of later intervals, which count only in `totals`.
+    /// The number of other intervals, which count only in `totals`.
     pub omitted_intervals: u32,
 }
 
@@ -195,13 +195,16 @@ impl Timeline {
 
     /// Ends the current stage and begins `stage`, unless they are the same.
     pub fn enter(&self, stage: Stage) {
-        if let Some(recording) = &self.0 {
-            recording.enter(&mut recording.lock(), stage);
+        let Some(recording) = &self.0 else { return };
+
+        // If a task outlasts its caller, its stage continues while the response is audited.
+        if stage != Stage::Audit || Arc::strong_count(recording) == 1 {
+            recording.enter(stage);
         }
     }
 
     /// Returns the context to send to the active node. A node without a collector exports no span
-    /// of its own, so it passes on the caller's context.
+    /// of its own, so it forwards the caller's context.
     pub fn forwarded_context(&self) -> Option<TraceContext> {
         let recording = self.0.as_ref()?;
         let mut progress = recording.lock();
@@ -217,24 +220,32 @@ impl Timeline {
         }
     }
 
-    /// Returns whether the node has a collector, and the caller is not known to be authenticated.
-    pub fn awaits_authentication(&self) -> bool {
-        self.with_collector()
-            .is_some_and(|recording| !recording.lock().record.is_authenticated)
+    /// Returns whether the node exports traces.
+    pub fn has_collector(&self) -> bool {
+        self.0
+            .as_ref()
+            .is_some_and(|recording| recording.has_collector)
     }
 
-    /// Allows the request to be exported.
+    /// Returns whether the caller is known to be authenticated.
+    pub fn is_authenticated(&self) -> bool {
+        self.0
+            .as_ref()
+            .is_some_and(|recording| recording.lock().record.is_authenticated)
+    }
+
+    /// Allows the request to be exported, and to be logged at the higher rate.
     pub fn set_authenticated(&self) {
-        if let Some(recording) = self.with_collector() {
+        if let Some(recording) = &self.0 {
             recording.lock().record.is_authenticated = true;
         }
     }
 
-    /// Returns whether a finished request is exported if its caller is authenticated: it is sampled
-    /// or slow, or its work continues and may become slow.
-    pub fn is_export_candidate(&self) -> bool {
-        self.with_collector().is_some_and(|recording| {
-            recording.lock().record.is_sampled()
+    /// Returns whether a finished request may be logged or exported: it is sampled or slow, or its
+    /// work continues and may become slow.
+    pub fn may_be_reported(&self) -> bool {
+        self.0.as_ref().is_some_and(|recording| {
+            recording.has_collector && recording.lock().record.is_sampled()
                 || Arc::strong_count(recording) > 1
                 || recording.started.elapsed() >= recording.slow_threshold
         })
@@ -249,18 +260,14 @@ impl Timeline {
 
     /// Records the status that the caller receives.
     pub fn finish(&self, code: Code) {
-        let Some(recording) = &self.0 else { return };
-        let mut progress = recording.lock();
-        progress.record.code = Some(code);
-
-        // The response was audited while a task still waits for the external system.
-        if Arc::strong_count(recording) > 1 && progress.stage() == Some(Stage::Audit) {
-            recording.enter(&mut progress, Stage::External);
+        if let Some(recording) = &self.0 {
+            recording.lock().record.code = Some(code);
         }
     }
 
-    fn with_collector(&self) -> Option<&Arc<Recording>> {
-        self.0.as_ref().filter(|recording| recording.has_collector)
+    #[cfg(test)]
+    pub(super) fn take_record(&self) -> RequestRecord {
+        mem::take(&mut self.0.as_ref().unwrap().lock().record)
     }
 }
 
@@ -269,9 +276,10 @@ impl Recording {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn enter(&self, progress: &mut Progress, stage: Stage) {
-        let now = match progress.stage() {
-            Some(current) if current == stage => return,
+    fn enter(&self, stage: Stage) {
+        let mut progress = self.lock();
+        let now = match &progress.current {
+            Some(current) if current.stage == stage => return,
             Some(_) => self.started.elapsed(),
             // The first stage begins with the request.
             None => Duration::ZERO,
@@ -289,10 +297,6 @@ impl Recording {
 }
 
 impl Progress {
-    fn stage(&self) -> Option<Stage> {
-        self.current.as_ref().map(|current| current.stage)
-    }
-
     fn end_stage(&mut self, end: Duration, keeps_interval: bool) {
         let Some(interval) = self.current.take() else {
             return;
@@ -302,11 +306,20 @@ impl Progress {
         let total = record.totals.0[interval.stage as usize].get_or_insert_default();
         *total += end.saturating_sub(interval.start);
 
-        if keeps_interval && record.intervals.len() < TRACE_STAGE_SPANS_MAX {
-            record.intervals.push(Interval { end, ..interval });
-        } else {
-            record.omitted_intervals += 1;
+        if !keeps_interval {
+            return;
         }
+
+        if record.intervals.len() == TRACE_STAGE_SPANS_MAX {
+            record.omitted_intervals += 1;
+            if interval.span_id.is_none() {
+                return;
+            }
+
+            // The active node's span needs this interval as its parent.
+            record.intervals.pop();
+        }
+        record.intervals.push(Interval { end, ..interval });
     }
 }
 

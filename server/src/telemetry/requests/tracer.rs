@@ -12,7 +12,7 @@ use prometheus_client::{
     metrics::{family::Family, histogram::Histogram},
     registry::Unit,
 };
-use tenure_edge::telemetry::{LATENCY_SECONDS, Metrics, code_name};
+use tenure_edge::telemetry::{LATENCY_SECONDS, Metrics, SLOW_REQUEST_TARGET, code_name};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -21,7 +21,8 @@ use super::{
     timeline::{RequestRecord, StageTotals},
 };
 use crate::limits::{
-    SLOW_REQUEST_LINES_MAX, SLOW_REQUEST_WINDOW_MS, TRACE_BATCH_DELAY_MS, TRACES_PER_SECOND_MAX,
+    SLOW_REQUEST_LINES_MAX, SLOW_REQUEST_UNAUTHENTICATED_WINDOW_MS, TRACE_BATCH_DELAY_MS,
+    TRACE_BATCH_MAX, TRACES_PER_SECOND_MAX,
 };
 
 /// Reports the stages of a node's requests.
@@ -30,6 +31,8 @@ pub struct Tracer {
     /// The histogram of each stage, so that a request needs no lookup by label.
     durations: [Histogram; Stage::ALL.len()],
     log_limit: WindowLimit,
+    /// Unauthenticated callers have their own limit, so that they cannot displace other lines.
+    unauthenticated_log_limit: WindowLimit,
     /// Slow requests have their own limit, so that sampled requests cannot displace them.
     slow_export_limit: WindowLimit,
     sampled_export_limit: WindowLimit,
@@ -73,14 +76,15 @@ impl Tracer {
             );
         });
 
-        let log_window = Duration::from_millis(SLOW_REQUEST_WINDOW_MS);
-        let export_limit = || WindowLimit::new(TRACES_PER_SECOND_MAX, Duration::from_secs(1));
+        let per_second = |events_max| WindowLimit::new(events_max, Duration::from_secs(1));
+        let long_window = Duration::from_millis(SLOW_REQUEST_UNAUTHENTICATED_WINDOW_MS);
         Self {
             settings: ArcSwap::new(Settings::new(slow_threshold, collector)),
             durations,
-            log_limit: WindowLimit::new(SLOW_REQUEST_LINES_MAX, log_window),
-            slow_export_limit: export_limit(),
-            sampled_export_limit: export_limit(),
+            log_limit: per_second(SLOW_REQUEST_LINES_MAX),
+            unauthenticated_log_limit: WindowLimit::new(SLOW_REQUEST_LINES_MAX, long_window),
+            slow_export_limit: per_second(TRACES_PER_SECOND_MAX),
+            sampled_export_limit: per_second(TRACES_PER_SECOND_MAX),
             exporter: Exporter::new(metrics, node),
         }
     }
@@ -96,14 +100,23 @@ impl Tracer {
         loop {
             self.exporter.wait_for_traces().await;
             sleep(Duration::from_millis(TRACE_BATCH_DELAY_MS)).await;
-            self.flush().await;
+            self.send_backlog().await;
         }
     }
 
-    /// Sends the queued traces now.
+    /// Sends batches until one is not full. Traces that arrive meanwhile wait for the next batch.
+    pub(super) async fn send_backlog(&self) {
+        while self.send_batch().await == TRACE_BATCH_MAX {}
+    }
+
+    /// Sends traces until the queue is empty, for shutdown.
     pub async fn flush(&self) {
-        let collector = || self.settings.load().collector.clone();
-        while self.exporter.send_batch(collector()).await {}
+        while self.send_batch().await > 0 {}
+    }
+
+    async fn send_batch(&self) -> usize {
+        let collector = self.settings.load().collector.clone();
+        self.exporter.send_batch(collector).await
     }
 
     pub(super) fn observe(&self, totals: &StageTotals) {
@@ -112,13 +125,23 @@ impl Tracer {
         }
     }
 
+    /// Applies the slow request log's rate limit. See [`WindowLimit::admit`].
+    pub(super) fn admit_line(&self, is_authenticated: bool) -> Option<u64> {
+        if is_authenticated {
+            self.log_limit.admit()
+        } else {
+            self.unauthenticated_log_limit.admit()
+        }
+    }
+
     pub(super) fn log_slow(&self, record: &RequestRecord) {
-        let Some(left_out) = self.log_limit.admit() else {
+        let Some(left_out) = self.admit_line(record.is_authenticated) else {
             return;
         };
         let trace_id = record.trace_id().map(hex::encode);
 
         tracing::warn!(
+            target: SLOW_REQUEST_TARGET,
             method = record.method,
             request_id = record.request_id,
             trace_id,
@@ -144,7 +167,7 @@ impl Tracer {
 }
 
 /// Admits a number of events in each window of time.
-pub(super) struct WindowLimit {
+struct WindowLimit {
     events_max: u32,
     length: Duration,
     window: Mutex<Window>,
@@ -158,7 +181,7 @@ struct Window {
 }
 
 impl WindowLimit {
-    pub fn new(events_max: u32, length: Duration) -> Self {
+    fn new(events_max: u32, length: Duration) -> Self {
         Self {
             events_max,
             length,
@@ -167,7 +190,7 @@ impl WindowLimit {
     }
 
     /// Counts an event. If it is admitted, returns how many were rejected since the previous one.
-    pub fn admit(&self) -> Option<u64> {
+    fn admit(&self) -> Option<u64> {
         let now = Instant::now();
         let mut window = self.window.lock().unwrap_or_else(PoisonError::into_inner);
         if window.end.is_none_or(|end| now >= end) {

@@ -176,6 +176,15 @@ fn a_trace_continues_through_forwarding() {
         ensure!(has_span(&write, cluster.node(standby)?, "forward"), "{write:?}");
         ensure!(has_span(&write, cluster.node(active)?, "commit"), "{write:?}");
 
+        // A token that revokes itself, once the standby knows it.
+        let created = http.write("auth/token/create", json!({})).await?.must_be(200)?;
+        let token = created.text("/auth/client_token")?;
+        let lookup = headers(&token, "");
+        http.send("GET", "/v1/auth/token/lookup-self", &lookup, "").await?.must_be(200)?;
+        let revoke = headers(&token, &traceparent(5, "01"));
+        http.send("POST", "/v1/auth/token/revoke-self", &revoke, "").await?.must_be(204)?;
+        collector.forwarded_trace(5).await?;
+
         // An unsampled request that is slow, and that its caller abandons.
         http.write("sys/auth/jwt", json!({"type": "jwt"})).await?.must_be(204)?;
         for node in &mut cluster.nodes {
