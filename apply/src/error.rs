@@ -1,6 +1,6 @@
 //! Errors, and the places in files that they refer to. No message contains a secret.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use crate::limits::PROBLEMS_SHOWN_MAX;
 
@@ -16,8 +16,8 @@ pub struct Error {
     pub(crate) status: Option<u16>,
     /// Whether the response with that status had an error message.
     pub(crate) has_server_message: bool,
-    /// Whether the response shows that the request changed nothing.
-    pub(crate) is_rejection: bool,
+    /// The retry delay that the response stated.
+    pub(crate) retry_after: Option<Duration>,
     pub(crate) is_transient: bool,
 }
 

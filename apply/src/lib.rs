@@ -22,7 +22,7 @@ mod planning;
 mod reading;
 mod writing;
 
-pub use dispatch::{Dispatcher, TaskVerdict};
+pub use dispatch::{Dispatcher, Pause, TaskVerdict};
 pub use error::Error;
 pub use model::audit_record::AuditTime;
 pub use planning::{
@@ -36,7 +36,7 @@ pub use planning::{
 };
 pub use reading::{
     audit_files::{AuditFiles, Coverage, FileCoverage},
-    cluster::{BoxFuture, Cluster, Method, Request, Response},
+    cluster::{BoxFuture, Cluster, Method, Request, ResendRules, Response},
     config::Config,
     secrets::SecretSources,
 };

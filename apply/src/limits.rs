@@ -1,5 +1,7 @@
 //! The limits of this crate.
 
+use std::time::Duration;
+
 /// The maximum size of a configuration file.
 pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
 /// The maximum size of a file that a secret reference names.
@@ -8,8 +10,16 @@ pub(crate) const SECRET_FILE_BYTES_MAX: u64 = 1 << 20;
 pub(crate) const CONCURRENT_READS_MAX: usize = 16;
 /// The number of changes, or of requests of another bulk command, that are in flight at once.
 pub(crate) const CONCURRENT_TASKS_MAX: usize = 32;
-/// The number of attempts at a change that a rate limit rejects. The CLI retries each for 30 seconds.
-pub(crate) const RATE_LIMITED_ATTEMPTS_MAX: usize = 20;
+/// The total wait of one task after which its next rejection by a rate limit is a failure.
+pub(crate) const RATE_LIMIT_WAIT_MAX: Duration = Duration::from_hours(1);
+/// The longest retry delay that is followed. It equals the longest `block_interval` of a quota.
+pub(crate) const RATE_LIMIT_DELAY_MAX: Duration = Duration::from_hours(24);
+/// The first pause after a rate limit's rejection that states no retry delay.
+pub(crate) const RATE_LIMIT_POLL_MIN: Duration = Duration::from_secs(1);
+/// The longest such pause.
+pub(crate) const RATE_LIMIT_POLL_MAX: Duration = Duration::from_secs(30);
+/// The length from which a wait for a rate limit is reported to the user.
+pub(crate) const RATE_LIMIT_NOTICE_AFTER: Duration = Duration::from_secs(10);
 /// The number of namespaces that an access report reads at once.
 pub(crate) const CONCURRENT_NAMESPACES_MAX: usize = 4;
 /// The number of problems that an error prints.

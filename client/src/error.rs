@@ -71,6 +71,7 @@ struct ErrorInner {
     metadata: BTreeMap<String, String>,
     address: Option<String>,
     request_id: Option<String>,
+    retry_after: Option<Duration>,
     is_untrusted_certificate: bool,
     check_failure: Option<CheckFailure>,
     mfa_requirement: Option<MfaRequirement>,
@@ -165,6 +166,12 @@ impl Error {
     /// Returns the ID under which the server logged the request.
     pub fn request_id(&self) -> Option<&str> {
         self.0.request_id.as_deref()
+    }
+
+    /// Returns the time after which a retry may succeed, if the server states it, as for
+    /// `RATE_LIMITED`.
+    pub fn retry_after(&self) -> Option<Duration> {
+        self.0.retry_after
     }
 
     pub(crate) fn config(message: impl Into<String>) -> Self {
@@ -307,6 +314,7 @@ impl Error {
             metadata: BTreeMap::new(),
             address: None,
             request_id: None,
+            retry_after: None,
             is_untrusted_certificate: false,
             check_failure: None,
             mfa_requirement: None,
@@ -347,6 +355,7 @@ impl Error {
         error.0.request_id = id.and_then(|id| id.to_str().ok()).map(str::to_owned);
 
         let details = status.get_error_details();
+        error.0.retry_after = details.retry_info().and_then(|info| info.retry_delay);
         let Some(info) = details.error_info().filter(|info| info.domain == DOMAIN) else {
             return error;
         };

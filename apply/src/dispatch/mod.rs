@@ -5,12 +5,15 @@
 use std::{
     collections::VecDeque,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
 };
 
-use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
+use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 
-use crate::limits::CONCURRENT_TASKS_MAX;
+pub use self::rate_limit::Pause;
+use crate::limits::{CONCURRENT_TASKS_MAX, RATE_LIMIT_WAIT_MAX};
 
+mod rate_limit;
 #[cfg(test)]
 mod tests;
 
@@ -21,36 +24,51 @@ pub enum TaskVerdict {
     Continue,
     /// No further task starts.
     Stop,
-    /// A limit of the server rejected the task, which changed nothing. From now on, tasks run one at
-    /// a time.
-    Throttled {
-        /// The number of times that the task can be rejected while it runs alone. The last of these
-        /// counts as [`Self::Stop`].
-        attempts_max: usize,
-    },
+    /// An overloaded node rejected the task. If other tasks ran with it, it is repeated, and tasks
+    /// run one at a time from now on. Otherwise this counts as [`Self::Stop`].
+    Overloaded,
+    /// A rate limit rejected the task, with this retry delay if the server states one. The task is
+    /// repeated after a [`Pause`], and tasks run one at a time from now on.
+    RateLimited(Option<Duration>),
 }
 
 /// Starts the tasks of one command. It stays stopped or throttled across calls of [`Self::run`].
 pub struct Dispatcher<'a> {
     is_interrupted: &'a (dyn Fn() -> bool + Sync),
+    wait: &'a (dyn Fn(Pause) -> BoxFuture<'static, ()> + Sync),
     is_stopped: AtomicBool,
     is_throttled: AtomicBool,
 }
 
-/// A task that has started, and has not been reported.
+/// A task that was queued, and has not been reported.
 struct Slot<T> {
-    /// `None` while the task runs.
+    /// The result of the last attempt.
     result: Option<T>,
+    is_running: bool,
     awaits_repeat: bool,
     is_alone: bool,
-    attempts_alone: usize,
+    /// The total of the pauses before the task's repeats.
+    waited: Duration,
+}
+
+/// The rejections by rate limits since the last pause. One pause serves all of them.
+#[derive(Default)]
+struct RateLimiting {
+    needs_pause: bool,
+    /// The longest retry delay that the server stated.
+    retry_after: Option<Duration>,
 }
 
 impl<'a> Dispatcher<'a> {
-    /// Creates a dispatcher that starts no task while `is_interrupted` returns true.
-    pub fn new(is_interrupted: &'a (dyn Fn() -> bool + Sync)) -> Self {
+    /// Creates a dispatcher that starts no task once `is_interrupted` returns true. `wait` must
+    /// return early in that case.
+    pub fn new(
+        is_interrupted: &'a (dyn Fn() -> bool + Sync),
+        wait: &'a (dyn Fn(Pause) -> BoxFuture<'static, ()> + Sync),
+    ) -> Self {
         Self {
             is_interrupted,
+            wait,
             is_stopped: AtomicBool::new(false),
             is_throttled: AtomicBool::new(false),
         }
@@ -69,6 +87,7 @@ impl<'a> Dispatcher<'a> {
     /// Starts `task` for each index below `count`, in order, and passes the result of every task
     /// that started to `report`, in the same order.
     ///
+    /// The future of a task must do nothing until it is polled.
     /// A task waits until each earlier task is reported, unless `can_overlap(earlier, later)`.
     pub async fn run<T, F>(
         &self,
@@ -79,14 +98,17 @@ impl<'a> Dispatcher<'a> {
     ) where
         F: Future<Output = (T, TaskVerdict)>,
     {
-        let start = |index| task(index).map(move |(result, verdict)| (index, result, verdict));
+        let start = |index| self.attempt(index, task(index));
         let mut running = FuturesUnordered::new();
         let mut slots = VecDeque::<Slot<T>>::new();
+        let mut limiting = RateLimiting::default();
         let mut reported = 0;
 
         loop {
-            while let Some(result) = self.take_reportable(&mut slots) {
-                report(reported, result);
+            while let Some(slot) = slots.pop_front_if(|slot| self.is_final(slot)) {
+                if let Some(result) = slot.result {
+                    report(reported, result);
+                }
                 reported += 1;
             }
 
@@ -94,7 +116,14 @@ impl<'a> Dispatcher<'a> {
             if running.is_empty()
                 && let Some(slot) = slots.front_mut()
             {
-                slot.result = None;
+                let limiting = std::mem::take(&mut limiting);
+                if limiting.needs_pause {
+                    let pause = Pause::new(limiting.retry_after, slot.waited);
+                    slot.waited += pause.duration;
+                    (self.wait)(pause).await;
+                }
+
+                slot.is_running = true;
                 slot.is_alone = true;
                 running.push(start(reported));
             }
@@ -108,18 +137,38 @@ impl<'a> Dispatcher<'a> {
                 slots.iter_mut().for_each(|slot| slot.is_alone = false);
                 slots.push_back(Slot {
                     result: None,
+                    is_running: true,
                     awaits_repeat: false,
                     is_alone: slots.is_empty(),
-                    attempts_alone: 0,
+                    waited: Duration::ZERO,
                 });
                 running.push(start(next));
             }
 
-            let Some((index, result, verdict)) = running.next().await else {
+            let mut finished = running.next().await;
+            if finished.is_none() {
                 return;
-            };
-            self.record(&mut slots[index - reported], result, verdict);
+            }
+
+            // Any result that is ready may forbid the start of further tasks.
+            while let Some((index, outcome)) = finished {
+                self.record(&mut slots[index - reported], outcome, &mut limiting);
+                finished = running.next().now_or_never().flatten();
+            }
         }
+    }
+
+    /// Runs a task, unless the command has stopped since the task was queued.
+    async fn attempt<T>(
+        &self,
+        index: usize,
+        task: impl Future<Output = (T, TaskVerdict)>,
+    ) -> (usize, Option<(T, TaskVerdict)>) {
+        if self.is_stopping() {
+            return (index, None);
+        }
+
+        (index, Some(task.await))
     }
 
     /// Returns the number of tasks that can be started but unreported.
@@ -133,30 +182,40 @@ impl<'a> Dispatcher<'a> {
         }
     }
 
-    /// Removes the first slot, if its result is final.
-    fn take_reportable<T>(&self, slots: &mut VecDeque<Slot<T>>) -> Option<T> {
-        let is_final = |slot: &mut Slot<T>| {
-            slot.result.is_some() && (!slot.awaits_repeat || self.is_stopping())
-        };
-        slots.pop_front_if(is_final)?.result
+    /// Returns whether a slot's task makes no further attempt.
+    fn is_final<T>(&self, slot: &Slot<T>) -> bool {
+        !slot.is_running && (!slot.awaits_repeat || self.is_stopping())
     }
 
-    fn record<T>(&self, slot: &mut Slot<T>, result: T, verdict: TaskVerdict) {
-        slot.result = Some(result);
+    /// Records the end of an attempt. One that never started has no `outcome`.
+    fn record<T>(
+        &self,
+        slot: &mut Slot<T>,
+        outcome: Option<(T, TaskVerdict)>,
+        limiting: &mut RateLimiting,
+    ) {
+        slot.is_running = false;
         slot.awaits_repeat = false;
+        let Some((result, verdict)) = outcome else {
+            return;
+        };
+        slot.result = Some(result);
 
-        match verdict {
-            TaskVerdict::Continue => {}
-            TaskVerdict::Stop => self.stop(),
-            TaskVerdict::Throttled { attempts_max } => {
-                self.is_throttled.store(true, Relaxed);
-                slot.attempts_alone += usize::from(slot.is_alone);
-                slot.awaits_repeat = slot.attempts_alone < attempts_max;
-
-                if !slot.awaits_repeat {
-                    self.stop();
-                }
+        slot.awaits_repeat = match verdict {
+            TaskVerdict::Continue => return,
+            TaskVerdict::Stop => false,
+            TaskVerdict::Overloaded => !slot.is_alone,
+            TaskVerdict::RateLimited(retry_after) => {
+                limiting.needs_pause = true;
+                limiting.retry_after = limiting.retry_after.max(retry_after);
+                slot.waited < RATE_LIMIT_WAIT_MAX
             }
+        };
+
+        if slot.awaits_repeat {
+            self.is_throttled.store(true, Relaxed);
+        } else {
+            self.stop();
         }
     }
 }

@@ -2,6 +2,7 @@ use std::{
     cell::{Cell, RefCell},
     future::poll_fn,
     pin::pin,
+    sync::Mutex,
     task::{Context, Poll, Waker},
 };
 
@@ -63,8 +64,24 @@ fn trace(
     }
 }
 
+fn skip_pause(_: Pause) -> BoxFuture<'static, ()> {
+    Box::pin(async {})
+}
+
 fn uninterrupted() -> Dispatcher<'static> {
-    Dispatcher::new(&|| false)
+    Dispatcher::new(&|| false, &skip_pause)
+}
+
+/// Like [`trace`], for tasks that can all overlap. Also returns the pauses.
+fn trace_pauses(verdict: impl Fn(usize, usize) -> TaskVerdict) -> (Trace, Vec<Pause>) {
+    let pauses = Mutex::new(Vec::new());
+    let wait = |pause: Pause| -> BoxFuture<'static, ()> {
+        pauses.lock().unwrap().push(pause);
+        Box::pin(async {})
+    };
+
+    let trace = trace(&Dispatcher::new(&|| false, &wait), |_, _| true, verdict);
+    (trace, pauses.into_inner().unwrap())
 }
 
 #[test]
@@ -105,11 +122,11 @@ fn an_interrupt_reports_a_rejected_task_without_repeating_it() {
     let is_interrupted = || flag.load(Relaxed);
 
     let trace = trace(
-        &Dispatcher::new(&is_interrupted),
+        &Dispatcher::new(&is_interrupted, &skip_pause),
         |_, _| true,
         |_, _| {
             flag.store(true, Relaxed);
-            TaskVerdict::Throttled { attempts_max: 5 }
+            TaskVerdict::RateLimited(None)
         },
     );
 
@@ -124,7 +141,7 @@ fn rejected_tasks_and_all_later_ones_run_alone() {
         |_, _| true,
         |_, others| match others {
             ..4 => TaskVerdict::Continue,
-            _ => TaskVerdict::Throttled { attempts_max: 1 },
+            _ => TaskVerdict::Overloaded,
         },
     );
 
@@ -139,10 +156,80 @@ fn rejected_tasks_and_all_later_ones_run_alone() {
 }
 
 #[test]
-fn a_lasting_rejection_is_a_failure() {
-    let rejected = TaskVerdict::Throttled { attempts_max: 3 };
-    let trace = trace(&uninterrupted(), |_, _| true, |_, _| rejected);
+fn an_overload_without_other_tasks_is_a_failure() {
+    let (trace, pauses) = trace_pauses(|_, _| TaskVerdict::Overloaded);
 
-    assert_eq!(trace.starts[CONCURRENT_TASKS_MAX..], [(0, 0); 3]);
+    assert_eq!(trace.starts[CONCURRENT_TASKS_MAX..], [(0, 0)]);
     assert_eq!(trace.reports.len(), CONCURRENT_TASKS_MAX);
+    assert!(pauses.is_empty());
+}
+
+#[test]
+fn one_pause_outlasts_a_block_of_any_length() {
+    let block = 2 * RATE_LIMIT_WAIT_MAX;
+    let (trace, pauses) = trace_pauses(|_, others| match others {
+        0 => TaskVerdict::Continue,
+        _ => TaskVerdict::RateLimited(Some(block)),
+    });
+
+    assert_eq!(trace.reports.len(), COUNT);
+    assert_eq!(pauses.len(), 1);
+    assert_eq!(pauses[0].duration, block);
+    assert!(pauses[0].notice.is_some());
+}
+
+#[test]
+fn a_lasting_rate_limit_is_reported_once_and_then_fails() {
+    let (trace, pauses) = trace_pauses(|_, _| TaskVerdict::RateLimited(None));
+
+    assert_eq!(trace.reports.len(), CONCURRENT_TASKS_MAX);
+    assert!(pauses.iter().map(|one| one.duration).sum::<Duration>() >= RATE_LIMIT_WAIT_MAX);
+    assert_eq!(pauses.iter().filter(|one| one.notice.is_some()).count(), 1);
+}
+
+#[test]
+fn nothing_starts_after_a_failure_that_arrives_with_a_success() {
+    let dispatcher = uninterrupted();
+    let responses = Cell::new(0);
+    let wakers = RefCell::new(Vec::new());
+
+    let task = async |index: usize| {
+        poll_fn(|context| {
+            if index < responses.get() {
+                return Poll::Ready(());
+            }
+            wakers.borrow_mut().push(context.waker().clone());
+            Poll::Pending
+        })
+        .await;
+
+        match index {
+            1 => ((), TaskVerdict::Stop),
+            _ => ((), TaskVerdict::Continue),
+        }
+    };
+
+    let reports = Cell::new(0);
+    let report = |_, ()| reports.set(reports.get() + 1);
+    let mut run = pin!(dispatcher.run(COUNT, |_, _| true, task, report));
+    let mut context = Context::from_waker(Waker::noop());
+
+    for count in [0, 2, COUNT] {
+        responses.set(count);
+        wakers.take().into_iter().for_each(Waker::wake);
+        assert_eq!(run.as_mut().poll(&mut context).is_ready(), count == COUNT);
+    }
+    assert_eq!(reports.get(), CONCURRENT_TASKS_MAX);
+}
+
+#[test]
+fn a_queued_task_does_not_start_after_a_stop() {
+    let dispatcher = uninterrupted();
+    let mut reports = Vec::new();
+    let task = async |_: usize| ((), TaskVerdict::Stop);
+
+    let run = dispatcher.run(COUNT, |_, _| true, task, |index, ()| reports.push(index));
+    run.now_or_never().unwrap();
+
+    assert_eq!(reports, [0]);
 }

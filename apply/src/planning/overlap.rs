@@ -27,7 +27,8 @@ impl<'a> Overlap<'a> {
         let engine = Engine::new(&plan.snapshot, changes);
         let mut footprints = footprints(&engine, plan.callers.as_ref());
 
-        // A denial moves such a gain forward, which requires a single point of failure.
+        // After a denial, a deferred gain is moved forward. That works only if exactly one change
+        // has failed, so no changes may overlap.
         let may_reorder = changes.iter().any(|change| change.has_deferred_gain);
         let blocking = blocking_rate_limits(plan);
         for (change, footprint) in changes.iter().zip(&mut footprints) {

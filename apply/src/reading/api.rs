@@ -67,9 +67,7 @@ impl<'a> Api<'a> {
                 });
                 error.status = Some(status);
                 error.has_server_message = !message.is_empty();
-                error.is_rejection = response
-                    .may_be_applied
-                    .map_or((400..500).contains(&status), |may_be| !may_be);
+                error.retry_after = response.retry_after;
                 error.is_transient = matches!(status, 412 | 429 | 500..);
                 Err(error)
             }

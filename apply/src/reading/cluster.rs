@@ -1,9 +1,13 @@
 //! The only way in which this crate reaches a cluster: requests of Vault's HTTP API. Each is
 //! authorized and audited like any other client's.
 
+use std::time::Duration;
+
 pub use futures_util::future::BoxFuture;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use zeroize::Zeroizing;
+
+use crate::dispatch::Pause;
 
 const ESCAPED_IN_PATHS: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/')
@@ -18,6 +22,22 @@ pub trait Cluster: Sync {
     /// The error describes why there is no response, and contains no secret.
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, String>>;
 
+    /// Like [`Self::send`], for a request of a change. A connection that resends failed requests must
+    /// implement this, and follow `rules`.
+    fn send_with_rules<'a>(
+        &'a self,
+        request: Request,
+        _rules: ResendRules<'a>,
+    ) -> BoxFuture<'a, Result<Response, String>> {
+        self.send(request)
+    }
+
+    /// Waits for a rate limit, until the pause is over or the command is interrupted. By default, it
+    /// returns at once.
+    fn wait(&self, _pause: Pause) -> BoxFuture<'static, ()> {
+        Box::pin(async {})
+    }
+
     /// Returns the path of the selected namespace, such as `shop/eu/`. Empty for the root.
     fn namespace(&self) -> &str {
         ""
@@ -30,6 +50,15 @@ pub trait Cluster: Sync {
     fn is_interrupted(&self) -> bool {
         false
     }
+}
+
+/// The conditions under which a connection may resend a failed request.
+#[derive(Clone, Copy)]
+pub struct ResendRules<'a> {
+    /// Must return true just before each resend.
+    pub may_continue: &'a (dyn Fn() -> bool + Sync),
+    /// Whether to resend after status 429. Otherwise the caller waits for the rate limit.
+    pub includes_rate_limits: bool,
 }
 
 /// The same connection and token, with another namespace selected.
@@ -136,6 +165,19 @@ pub struct Response {
     pub status: u16,
     /// Whether a failed request may have been applied, if the server states that.
     pub may_be_applied: Option<bool>,
+    /// The delay in the `Retry-After` header.
+    pub retry_after: Option<Duration>,
     /// The whole body.
     pub body: Zeroizing<Vec<u8>>,
+}
+
+impl Response {
+    /// Returns whether the request failed, and changed nothing.
+    pub(crate) fn is_rejection(&self) -> bool {
+        match self.may_be_applied {
+            _ if (200..300).contains(&self.status) => false,
+            Some(may_be_applied) => !may_be_applied,
+            None => (400..500).contains(&self.status),
+        }
+    }
 }

@@ -74,9 +74,9 @@ fn locate(change: &Change, problem: &str, secrets: &Secrets) -> String {
     )
 }
 
-/// Describes the access that only this state has, and that which it has if the `uncertain` changes
-/// were applied too. Those were in flight together, so each affects other tokens or paths, and no
-/// subset of them has any further access.
+/// Describes the access that neither the old nor the new configuration grants, in two states: with
+/// only the applied changes, and with the `uncertain` changes too. The uncertain changes were in
+/// flight together, so each affects different tokens or paths, and no subset of them grants more.
 fn interim_access(plan: &Plan, is_applied: Vec<bool>, uncertain: &[usize]) -> Vec<String> {
     let engine = Engine::new(&plan.snapshot, &plan.changes);
     let mut lines = Vec::new();

@@ -10,7 +10,6 @@ use super::{
 use crate::{
     dispatch::{Dispatcher, TaskVerdict},
     error::{Error, Result, printable},
-    limits::RATE_LIMITED_ATTEMPTS_MAX,
     model::namespace::label,
     planning::{
         options::Options,
@@ -54,10 +53,11 @@ pub async fn apply(
     let overlap = Overlap::new(plan);
     let names = Mutex::new(plan.snapshot.names.clone());
     let is_interrupted = || cluster.is_interrupted();
+    let wait = |pause| cluster.wait(pause);
     let mut pending = VecDeque::from_iter(0..plan.changes.len());
 
     loop {
-        let dispatcher = Dispatcher::new(&is_interrupted);
+        let dispatcher = Dispatcher::new(&is_interrupted, &wait);
         let session = Session {
             api,
             plan,
@@ -154,11 +154,8 @@ fn verdict(attempt: &Attempt) -> TaskVerdict {
 
     match error.status {
         _ if attempt.may_have_written => TaskVerdict::Stop,
-        Some(429) => TaskVerdict::Throttled {
-            attempts_max: RATE_LIMITED_ATTEMPTS_MAX,
-        },
-        // The other requests may have overloaded the node.
-        Some(503) => TaskVerdict::Throttled { attempts_max: 1 },
+        Some(429) => TaskVerdict::RateLimited(error.retry_after),
+        Some(503) => TaskVerdict::Overloaded,
         _ => TaskVerdict::Stop,
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use serde_json::{Map, Value, json};
 use tenure_backends::MountKind;
 
-use super::new_issuer;
+use super::{change_cluster::ChangeCluster, new_issuer};
 use crate::{
     dispatch::Dispatcher,
     error::{Error, Result},
@@ -51,9 +51,12 @@ pub(super) struct Attempt {
 
 impl Session<'_> {
     pub async fn attempt(self, change: &Change, secrets: &Secrets) -> Attempt {
+        let cluster = ChangeCluster::new(self.api.0, self.dispatcher);
         let mut writer = Writer {
-            session: self,
-            may_have_written: false,
+            session: Session {
+                api: Api(&cluster),
+                ..self
+            },
             response: Value::Null,
             warnings: Vec::new(),
         };
@@ -61,7 +64,7 @@ impl Session<'_> {
         let result = writer.make(change, secrets).await;
         Attempt {
             result,
-            may_have_written: writer.may_have_written,
+            may_have_written: cluster.may_have_written(),
             warnings: writer.warnings,
         }
     }
@@ -80,22 +83,18 @@ impl Session<'_> {
 /// Sends the requests of one change.
 struct Writer<'a> {
     session: Session<'a>,
-    may_have_written: bool,
     /// The data of the last response to [`Self::post`].
     response: Value,
     warnings: Vec<String>,
 }
 
 impl Writer<'_> {
-    /// Records whether a write with this result may have been applied.
-    fn track<T>(&mut self, result: Result<T>) -> Result<T> {
-        self.may_have_written |= !result.as_ref().is_err_and(|error| error.is_rejection);
-        result
-    }
-
     async fn post(&mut self, path: &str, body: Value) -> Result<()> {
-        let result = self.session.api.post(path, &body, &mut self.warnings).await;
-        self.response = self.track(result)?;
+        self.response = self
+            .session
+            .api
+            .post(path, &body, &mut self.warnings)
+            .await?;
         Ok(())
     }
 
@@ -209,9 +208,7 @@ impl Writer<'_> {
                     Some(current) => current.id.clone(),
                     None => {
                         let api = self.session.api;
-                        let created =
-                            new_issuer::create(api, address, &mut body, &mut self.warnings).await;
-                        self.track(created)?
+                        new_issuer::create(api, address, &mut body, &mut self.warnings).await?
                     }
                 };
 
@@ -306,8 +303,7 @@ impl Writer<'_> {
             Kind::MfaMethod => join(mfa::METHODS_PATH, &stored.id),
             _ => address.path(),
         };
-        let result = api.send(Method::Delete, &path, String::new()).await;
-        let reply = self.track(result)?;
+        let reply = api.send(Method::Delete, &path, String::new()).await?;
         self.warnings.extend(reply.warnings);
         Ok(true)
     }

@@ -5,10 +5,7 @@ use std::collections::BTreeMap;
 use tenure_client::{Client, Code, Error, ErrorKind};
 use tenure_proto::{DESCENDANTS_OMITTED, PREFIX_HAS_NO_LEASES};
 
-use super::{
-    bulk::Bulk,
-    common::{CommonArgs, Context},
-};
+use super::common::{CommonArgs, Context};
 use crate::{
     console::Console,
     failure::{Failure, code},
@@ -98,7 +95,10 @@ impl Coverage {
             Ok(value) => return Ok(Some(value)),
             Err(error) => error,
         };
-        if !self.is_recursive || !concerns_one_namespace(&error) {
+        if !self.is_recursive
+            || error.kind() != ErrorKind::Server
+            || error.code() == Code::Unavailable
+        {
             return Err(error);
         }
 
@@ -180,35 +180,6 @@ impl Coverage {
 
         code::REJECTED
     }
-}
-
-/// Returns whether the other namespaces may succeed after this error.
-fn concerns_one_namespace(error: &Error) -> bool {
-    error.kind() == ErrorKind::Server && error.code() != Code::Unavailable
-}
-
-/// Sends a read to each namespace, several at a time, and returns the results in order. It omits
-/// the last namespaces once a result `is_enough`, or once the cluster is unavailable.
-pub(super) async fn read_each<T>(
-    clients: &[Client],
-    read: impl AsyncFn(&Client) -> Result<T, Error>,
-    mut is_enough: impl FnMut(&T) -> bool,
-) -> Vec<Result<T, Error>> {
-    if let [client] = clients {
-        return vec![read(client).await];
-    }
-
-    let bulk = Bulk::new();
-    let mut results = Vec::new();
-    bulk.send(clients, read, concerns_one_namespace, |_, result| {
-        if result.as_ref().is_ok_and(&mut is_enough) {
-            bulk.stop();
-        }
-        results.push(result);
-    })
-    .await;
-
-    results
 }
 
 fn listing_failure(error: &Error) -> Failure {

@@ -7,7 +7,7 @@ use tenure_client::{Client, Error};
 
 use super::{
     common::{CommonArgs, Context},
-    coverage::{Coverage, TRUNCATED, read_each},
+    coverage::{Coverage, TRUNCATED},
 };
 use crate::{
     failure::Failure,
@@ -84,25 +84,13 @@ impl Listing<'_> {
         let progress = Progress::start("Listing", Unit::Scan(self.noun));
         let mut rows = Vec::new();
 
-        let mut count = 0;
-        let is_enough = |page: &Page<T>| {
-            count += page.rows.len();
-            count > self.limit.get()
-        };
-        let read_first = async |client: &Client| read_page(client, String::new()).await;
-        let mut first_pages = read_each(clients, read_first, is_enough).await.into_iter();
-
         for client in clients {
-            let mut first_page = first_pages.next();
             let mut page_token = String::new();
 
             while rows.len() <= self.limit.get() {
                 let is_first = page_token.is_empty();
-                let result = match first_page.take() {
-                    Some(result) => result,
-                    None => read_page(client, page_token).await,
-                };
-                let Some(page) = coverage.check(client, result)? else {
+                let Some(page) = coverage.check(client, read_page(client, page_token).await)?
+                else {
                     break;
                 };
 

@@ -75,6 +75,7 @@ impl Cluster for ThisNode<'_> {
             Ok(Response {
                 status: response.status,
                 may_be_applied: None,
+                retry_after: None,
                 body: response.body,
             })
         })

@@ -22,7 +22,8 @@ use crate::{
     planning::{conflicts::unique_value, diff::Change},
 };
 
-/// The part of all access that a change can affect. Only those of one type of object are comparable.
+/// The part of all access that a change can affect. Footprints are comparable only for objects of
+/// the same type.
 #[derive(Default)]
 pub(crate) struct Footprint {
     /// The keys of entities, and the names of aliases.

@@ -216,6 +216,7 @@ impl Cluster for LargeCluster {
         Box::pin(std::future::ready(Ok(Response {
             status: 200,
             may_be_applied: None,
+            retry_after: None,
             body,
         })))
     }

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use tenure_apply::{BoxFuture, Cluster, Method, Request, Response};
-use tenure_client::{Secret, scanned_share};
+use tenure_apply::{BoxFuture, Cluster, Method, Pause, Request, ResendRules, Response};
+use tenure_client::{APPLIED_HEADER, Secret, scanned_share};
 use tenure_outbound::{
     api_transport::ApiTransport,
     https::Delivery,
-    retry::{RetryPolicy, Verdict},
+    retry::{RetryPolicy, Verdict, retry_after},
 };
 
 use crate::{
+    commands::bulk,
     connection::ConnectionArgs,
     env::Env,
     failure::Failure,
@@ -21,8 +22,6 @@ use crate::{
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request is retried while the cluster is unavailable or limits the rate.
 const RETRY_WINDOW: Duration = Duration::from_secs(30);
-/// The header that states whether a failed request may have been applied: "no" or "maybe".
-const APPLIED_HEADER: &str = "x-tenure-applied";
 
 pub(super) struct HttpCluster {
     /// It has no namespace header, because a request can select its own.
@@ -72,7 +71,11 @@ impl HttpCluster {
         }
     }
 
-    async fn send_with_retries(&self, request: Request) -> Result<Response, String> {
+    async fn send_with_retries(
+        &self,
+        request: Request,
+        rules: ResendRules<'_>,
+    ) -> Result<Response, String> {
         let is_read = matches!(request.method, Method::Get | Method::List | Method::Scan);
         let delivery = if is_read {
             Delivery::Repeatable
@@ -96,6 +99,7 @@ impl HttpCluster {
             // Unlike other services, the API also uses status 500 for errors that last.
             let verdict = match sent.as_ref().map(|response| response.status().as_u16()) {
                 Ok(412) => Verdict::MayHaveEffect(None),
+                Ok(429) if !rules.includes_rate_limits => Verdict::Final,
                 Ok(429 | 502..=504) | Err(_) => Verdict::for_result(&sent),
                 Ok(_) => Verdict::Final,
             };
@@ -109,20 +113,36 @@ impl HttpCluster {
                     .headers()
                     .get(APPLIED_HEADER)
                     .map(|applied| applied != "no"),
+                retry_after: retry_after(response.headers()),
                 body: response.into_body(),
             });
             (response.map_err(|error| error.problem), verdict)
         };
 
         let policy = RetryPolicy::within(delivery, u32::MAX, RETRY_WINDOW);
-        let may_continue = || !interrupt::is_requested();
-        policy.only_while(&may_continue).run(attempt).await
+        policy.only_while(rules.may_continue).run(attempt).await
     }
 }
 
 impl Cluster for HttpCluster {
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, String>> {
-        Box::pin(self.send_with_retries(request))
+        let rules = ResendRules {
+            may_continue: &|| !interrupt::is_requested(),
+            includes_rate_limits: true,
+        };
+        self.send_with_rules(request, rules)
+    }
+
+    fn send_with_rules<'a>(
+        &'a self,
+        request: Request,
+        rules: ResendRules<'a>,
+    ) -> BoxFuture<'a, Result<Response, String>> {
+        Box::pin(self.send_with_retries(request, rules))
+    }
+
+    fn wait(&self, pause: Pause) -> BoxFuture<'static, ()> {
+        bulk::wait(pause)
     }
 
     fn namespace(&self) -> &str {

@@ -4,12 +4,14 @@
 //! directory. The secrets that remain there are therefore the work that a second run has left. For
 //! the same reason, no move depends on another, and they are sent concurrently.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use serde_json::json;
 use tenure_client::{Applied, Code, Error, ErrorKind, proto};
 
 use super::{
     super::{
-        bulk::Bulk,
+        bulk::{Bulk, stopping_error},
         common::new_request_id,
         list::{KEYS_MAX, PAGE_ROWS},
     },
@@ -25,6 +27,23 @@ use crate::{
 struct SecretMove {
     source: String,
     destination: String,
+    /// Every attempt has this ID, so the server recognizes a move that it has already applied.
+    request_id: String,
+    dry_run_request_id: String,
+    /// Whether any attempt had an unknown outcome. A later rejection does not undo that attempt.
+    may_be_applied: AtomicBool,
+}
+
+impl SecretMove {
+    fn new(source: String, destination: String) -> Self {
+        Self {
+            source,
+            destination,
+            request_id: new_request_id(),
+            dry_run_request_id: new_request_id(),
+            may_be_applied: AtomicBool::new(false),
+        }
+    }
 }
 
 /// The moves of one command, in order.
@@ -38,10 +57,7 @@ pub(super) struct MovePlan {
 impl MovePlan {
     pub(super) fn for_secret(source: SecretLocation, destination: String) -> Self {
         Self {
-            moves: vec![SecretMove {
-                source: source.name.clone(),
-                destination,
-            }],
+            moves: vec![SecretMove::new(source.name.clone(), destination)],
             source,
             is_directory: false,
             bulk: Bulk::new(),
@@ -65,9 +81,8 @@ impl MovePlan {
             )));
         }
 
-        let moves = Vec::from_iter(names.iter().map(|name| SecretMove {
-            source: format!("{old_prefix}{name}"),
-            destination: format!("{new_prefix}{name}"),
+        let moves = Vec::from_iter(names.iter().map(|name| {
+            SecretMove::new(format!("{old_prefix}{name}"), format!("{new_prefix}{name}"))
         }));
         let is_inside = |one: &&SecretMove| one.destination.starts_with(&old_prefix);
         if let Some(inside) = moves.iter().find(is_inside) {
@@ -97,21 +112,19 @@ impl MovePlan {
     pub(super) async fn check(&self) -> Result<(), Failure> {
         let progress = Progress::start("Checking secrets", Unit::Rows);
         let mut objections = Vec::new();
-        let mut failure = None;
+        let mut errors = Vec::new();
 
         self.send_all(true, |one, result| match result {
             Ok(()) => progress.counter().add(1),
             Err(error) if self.is_directory && is_about_one_secret(&error) => {
                 objections.push(format!("  {}: {error}", self.describe(one)));
             }
-            Err(error) => {
-                failure.get_or_insert_with(|| self.failure("checking the move of", one, &error));
-            }
+            Err(error) => errors.push((one, error)),
         })
         .await;
 
-        if let Some(failure) = failure {
-            return Err(failure);
+        if let Some((one, error)) = stopping_error(&errors) {
+            return Err(self.failure("checking the move of", one, error));
         }
         if objections.is_empty() {
             return Ok(());
@@ -160,18 +173,19 @@ impl MovePlan {
         })
     }
 
-    /// Explains the first error, and lists the outcomes of the others.
+    /// Explains the error that stopped the command, and lists the outcome of each failed move.
     fn combined_failure(&self, errors: &[(&SecretMove, Error)]) -> Option<Failure> {
-        let (first, error) = errors.first()?;
+        let (first, error) = stopping_error(errors)?;
         let failure = self.failure("moving", first, error);
         if !self.is_directory {
             return Some(failure);
         }
 
         let lines = errors.iter().map(|(one, error)| {
-            let outcome = match error.applied() {
-                Applied::No => "Did not move",
-                _ => "May have moved",
+            let outcome = if one.may_be_applied.load(Relaxed) {
+                "May have moved"
+            } else {
+                "Did not move"
             };
             format!("{outcome} {}: {error}", self.describe(one))
         });
@@ -214,16 +228,27 @@ impl MovePlan {
     async fn send(&self, one: &SecretMove, is_dry_run: bool) -> Result<(), Error> {
         // A rule's allowed_parameters need not name dry_run to allow the move of one secret.
         let mut body = json!({ "destination": one.destination });
+        let mut request_id = &one.request_id;
         if is_dry_run {
             body["dry_run"] = true.into();
+            request_id = &one.dry_run_request_id;
         }
 
         let request = proto::WriteRequest {
             path: format!("{}/move/{}", self.source.mount, one.source),
             data: body.to_string().into_bytes(),
-            request_id: new_request_id(),
+            request_id: request_id.clone(),
         };
-        self.source.client.write(request).await.map(drop)
+        let result = self.source.client.write(request).await;
+
+        if !is_dry_run
+            && result
+                .as_ref()
+                .is_err_and(|error| error.applied() != Applied::No)
+        {
+            one.may_be_applied.store(true, Relaxed);
+        }
+        result.map(drop)
     }
 
     fn describe(&self, one: &SecretMove) -> String {
@@ -274,8 +299,9 @@ async fn list_recursively(bulk: &Bulk, directory: &SecretLocation) -> Result<Vec
     let mut next_pages = vec![(String::new(), String::new())];
     while !next_pages.is_empty() {
         let pages = std::mem::take(&mut next_pages);
-        let mut unanswered = pages.len();
-        let mut failure = None;
+        let mut pending = pages.len();
+        let mut errors = Vec::new();
+        let mut is_too_large = false;
 
         let list = async |(subdirectory, page_token): &(String, String)| {
             client
@@ -283,13 +309,12 @@ async fn list_recursively(bulk: &Bulk, directory: &SecretLocation) -> Result<Vec
                 .await
         };
         bulk.send(&pages, list, is_absent, |(subdirectory, _), result| {
-            unanswered -= 1;
+            pending -= 1;
             let page = match result {
                 Ok(page) => page,
                 Err(error) if is_absent(&error) => return,
                 Err(error) => {
-                    let action = format!("listing {}", path(subdirectory));
-                    failure.get_or_insert_with(|| Failure::call(&action, &error));
+                    errors.push((path(subdirectory), error));
                     return;
                 }
             };
@@ -307,15 +332,21 @@ async fn list_recursively(bulk: &Bulk, directory: &SecretLocation) -> Result<Vec
                 next_pages.push((subdirectory.clone(), page.next_page_token));
             }
 
-            if names.len() + next_pages.len() + unanswered > KEYS_MAX {
+            if names.len() + next_pages.len() + pending > KEYS_MAX {
                 bulk.stop();
-                failure.get_or_insert_with(too_many_secrets);
+                is_too_large = true;
             }
         })
         .await;
 
-        if let Some(failure) = failure.or_else(|| (unanswered > 0).then(interrupted)) {
-            return Err(failure);
+        if is_too_large {
+            return Err(too_many_secrets());
+        }
+        if let Some((path, error)) = stopping_error(&errors) {
+            return Err(Failure::call(&format!("listing {path}"), error));
+        }
+        if pending > 0 {
+            return Err(interrupted());
         }
     }
 

@@ -7,7 +7,7 @@ use tenure_client::{Client, proto::CountLeasesBy};
 
 use super::super::{
     common::{CommonArgs, Context, trim_slashes},
-    coverage::{Coverage, read_each},
+    coverage::Coverage,
 };
 use crate::{
     failure::Failure,
@@ -71,21 +71,12 @@ pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8
     let mut count = 0;
     let mut groups = Vec::new();
 
-    let read = async |client: &Client| {
-        let on_page = |found| progress.counter().add_page(found, None);
-        let mut total = client
-            .count_leases_with_progress(prefix, group_by, on_page)
-            .await?;
-        total.groups.truncate(args.top);
-        Ok(total)
-    };
-    let mut results = read_each(&clients, &read, |_| false).await.into_iter();
-
     for client in &clients {
-        let result = match results.next() {
-            Some(result) => result,
-            None => read(client).await,
-        };
+        let result = client
+            .count_leases_with_progress(prefix, group_by, |found| {
+                progress.counter().add_page(found, None);
+            })
+            .await;
         let Some(total) = coverage
             .check(client, result)
             .map_err(|error| Failure::call("counting leases", &error))?
@@ -99,6 +90,7 @@ pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8
             total
                 .groups
                 .into_iter()
+                .take(args.top)
                 .map(|group| (client.namespace(), group)),
         );
     }

@@ -168,6 +168,7 @@ fn ctrl_c_reports_every_move_in_flight() {
     let output = server.run_with_jobs(
         "tenure kv move secret/team/ secret/crew/ >output 2>&1 &
          wait_for tenure kv list secret/crew
+         wait_for grep -q 'seconds for a rate limit' output
          kill -INT $!
          wait $! || echo \"exit $?\"
          cat output",
@@ -175,6 +176,7 @@ fn ctrl_c_reports_every_move_in_flight() {
 
     for (text, count) in [
         ("exit 130", 1),
+        ("seconds for a rate limit", 1),
         ("[1/3] Moved secret/team/", 1),
         ("Did not move secret/team/", 2),
         ("Moved 1 of 3 secrets", 1),

@@ -2,7 +2,9 @@
 
 use std::sync::Mutex;
 
-use tenure_apply::{BoxFuture, Cluster, Config, Error, Method, Options, Request, Response};
+use tenure_apply::{
+    BoxFuture, Cluster, Config, Error, Method, Options, Request, ResendRules, Response,
+};
 
 use super::{assert_contains, faults, order::policy};
 use crate::dev_server::DevServer;
@@ -26,6 +28,8 @@ struct Traffic {
     /// The length of the longest chain of requests that each followed the previous one's response.
     round_trips: usize,
     is_interrupted: bool,
+    /// The paths of the writes with status 429 that a connection would have resent.
+    resendable: Vec<String>,
 }
 
 /// Delays every response until all other requests that can start have started.
@@ -62,6 +66,7 @@ impl Network<'_> {
             return Ok(Response {
                 status,
                 may_be_applied: Some(false),
+                retry_after: None,
                 body: br#"{"errors": ["rejected"]}"#.to_vec().into(),
             });
         }
@@ -77,6 +82,22 @@ impl Network<'_> {
 impl Cluster for Network<'_> {
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, String>> {
         Box::pin(self.exchange(request))
+    }
+
+    fn send_with_rules<'a>(
+        &'a self,
+        request: Request,
+        rules: ResendRules<'a>,
+    ) -> BoxFuture<'a, Result<Response, String>> {
+        Box::pin(async move {
+            let path = request.path.clone();
+            let response = self.exchange(request).await?;
+
+            if response.status == 429 && rules.includes_rate_limits && (rules.may_continue)() {
+                self.traffic.lock().unwrap().resendable.push(path);
+            }
+            Ok(response)
+        })
     }
 
     fn is_interrupted(&self) -> bool {
@@ -299,6 +320,35 @@ async fn writes_that_a_limit_rejects_are_repeated_alone() {
 
     outcome.result.unwrap();
     assert_eq!(outcome.lines, created_policies(0..6));
+    assert!(outcome.traffic.resendable.is_empty());
+}
+
+#[tokio::test]
+async fn a_partly_created_issuer_is_not_signed_again() {
+    let server = DevServer::start_empty();
+    let files = r#"secrets "pki" { max_lease_ttl = "8760h" }
+        resource "pki/issuer/root" {
+          generate = { common_name = "Root CA", key_type = "ec", ttl = "8000h" }
+        }
+        secrets "pki-web" { type = "pki" }
+        resource "pki-web/issuer/web" {
+          generate = { common_name = "Web CA", key_type = "ec", signed_by = "pki/issuer/root" }
+        }"#;
+
+    let outcome = apply(&server, files, |path, _| match path {
+        "pki-web/intermediate/set-signed" => Fate::Rejected(429),
+        _ => Fate::Served,
+    })
+    .await;
+
+    let error = outcome.result.unwrap_err().to_string();
+    assert_contains(&error, &["may have been applied"]);
+    let is_signing = |write: &&(String, usize)| write.0.ends_with("/sign-intermediate");
+    assert_eq!(outcome.traffic.writes.iter().filter(is_signing).count(), 1);
+    assert_eq!(
+        outcome.traffic.resendable,
+        ["pki-web/intermediate/set-signed"]
+    );
 }
 
 #[test]

@@ -30,6 +30,7 @@ pub(super) fn send(server: &DevServer, request: &Request) -> Response {
     Response {
         status: response[9..12].parse().unwrap(),
         may_be_applied: None,
+        retry_after: None,
         body: response
             .split_once("\r\n\r\n")
             .unwrap()

@@ -16,6 +16,7 @@ impl Cluster for WithoutTokens<'_> {
         Box::pin(std::future::ready(Ok(Response {
             status: 403,
             may_be_applied: None,
+            retry_after: None,
             body: Vec::new().into(),
         })))
     }
