@@ -141,8 +141,10 @@ fn tear_sectors(written: &Path, synced: &Path, mut torn: Option<&mut Random>) ->
     let mut lost_bytes = 0;
 
     for (old, new) in content
-        .chunks_exact_mut(SECTOR_BYTES)
-        .zip(new.chunks_exact(SECTOR_BYTES))
+        .as_chunks_mut::<SECTOR_BYTES>()
+        .0
+        .iter_mut()
+        .zip(new.as_chunks::<SECTOR_BYTES>().0)
     {
         if old == new {
             continue;

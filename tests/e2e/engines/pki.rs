@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeSet,
     fs::{read, read_dir},
+    path::PathBuf,
 };
 
 use serde_json::json;
@@ -59,43 +60,44 @@ fn standby_issues_unstored_certificates_itself() {
     });
 }
 
-/// The pool fills only on an idle core, so this test does not wait for its keys.
+/// The pool's thread runs only on an idle core, so this test waits neither for its keys nor its exit.
 #[test]
-fn only_leaf_keys_start_the_rsa_key_pool_and_a_seal_stops_it() {
+fn only_leaf_keys_start_the_rsa_key_pool_and_a_seal_discards_it() {
     run(async |scenario| {
         let mut cluster = single_node(scenario).await?;
         let threads = format!("/proc/{}/task", cluster.node_mut(0)?.process()?.pid());
-        let pool_threads = || -> std::io::Result<usize> {
-            let names = read_dir(&threads)?.flatten().map(|task| read(task.path().join("comm")));
-            Ok(names.flatten().filter(|name| name == b"key-pool\n").count())
+        let pool_threads = || -> Vec<PathBuf> {
+            let tasks = read_dir(&threads).into_iter().flatten().flatten().map(|task| task.path());
+            let is_pool =
+                |task: &PathBuf| read(task.join("comm")).is_ok_and(|c| c == b"key-pool\n");
+            tasks.filter(is_pool).collect()
         };
 
         let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
         http.write("sys/mounts/pki", json!({"type": "pki"})).await?;
         http.write("pki/root/generate/internal", json!({"common_name": "root"})).await?;
         http.write("pki/roles/web", json!({"ttl": "1h"})).await?;
-        ensure!(pool_threads()? == 0, "a CA's key started the pool");
+        ensure!(pool_threads().is_empty(), "a CA's key started the pool");
 
         let mut keys = BTreeSet::new();
-        for _ in 0..3 {
-            let issued = http.request("POST", "pki/issue/web", r#"{"common_name":"localhost"}"#);
-            let key = issued.await?.must_be(200)?.text("/data/private_key")?;
-            ensure!(keys.insert(key), "a key was issued twice");
+        let mut seen_threads = BTreeSet::new();
+        for pools in 1..=2 {
+            for _ in 0..2 {
+                let name = r#"{"common_name":"localhost"}"#;
+                let issued = http.request("POST", "pki/issue/web", name).await?.must_be(200)?;
+                ensure!(keys.insert(issued.text("/data/private_key")?), "a key was issued twice");
+            }
+
+            wait_until("a new thread fills the pool", WAIT_TIMEOUT, async || {
+                seen_threads.extend(pool_threads());
+                (seen_threads.len() == pools).ok_or_else(|| format!("{seen_threads:?}"))
+            })
+            .await?;
+
+            cluster.root_at(0)?.seal().await?;
+            cluster.unseal(0).await?;
+            cluster.wait_active().await?;
         }
-
-        wait_until("one thread fills the pool", WAIT_TIMEOUT, async || match pool_threads() {
-            Ok(1) => Ok(()),
-            other => Err(format!("{other:?}")),
-        })
-        .await?;
-
-        // The thread exits when the pool is dropped, but first completes a key at idle priority.
-        cluster.root_at(0)?.seal().await?;
-        wait_until("the pool's thread exits", 4 * WAIT_TIMEOUT, async || match pool_threads() {
-            Ok(0) => Ok(()),
-            other => Err(format!("{other:?}")),
-        })
-        .await?;
         Ok(())
     });
 }
