@@ -53,7 +53,8 @@ const SIMULATED_OPTIONS: &str = "allow_fallocate=false;avoid_flush_during_shutdo
 pub fn log_options() -> Result<Options, rocksdb::Error> {
     let mut options = common_options(1)?;
 
-    // `append` writes to the WAL buffer. The sync thread flushes and fsyncs it at each checkpoint.
+    // `append` writes to the WAL buffer. The sync thread flushes it for each batch, and fsyncs it
+    // at each checkpoint.
     options.set_manual_wal_flush(true);
     // A power failure can corrupt the unsynced tail or leave holes in it. Recovery keeps everything
     // before the first hole, and the log's marker file then verifies that no *synced* record was
@@ -180,7 +181,8 @@ pub(crate) fn batch_for(entries: &[Entry]) -> WriteBatch {
     WriteBatch::with_capacity_bytes(bytes + bytes / 4)
 }
 
-/// Returns the write options for the log. Writes go to the WAL buffer until the next checkpoint.
+/// Returns the write options for the log. Writes go to the WAL buffer until the sync thread
+/// flushes it.
 pub fn log_write() -> WriteOptions {
     let mut write = WriteOptions::default();
     write.set_sync(false);

@@ -306,9 +306,14 @@ impl StoredLog {
         let end = kept.last.next_index();
 
         let memory = self.inner.memory();
+        let committed = match memory.committed {
+            // A recovery commits all that it keeps. Its start can then apply that before an election.
+            Some(id) if id.index() >= end => kept.last.filter(|_| vote.is_some()),
+            committed => committed,
+        };
         let contents = Contents {
             vote: vote.or(memory.vote),
-            committed: memory.committed.filter(|id| id.index() < end),
+            committed,
             purged: kept.base,
             indexes: kept.base.next_index()..end + appended.len() as u64,
         };

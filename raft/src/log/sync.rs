@@ -244,6 +244,9 @@ impl SyncThread {
         };
 
         let _timer = self.inner.sync_timer.start();
+        // The kernel's cache outlives this process, so only a power loss leaves the tails as the sole copies.
+        self.inner.with_db(|db| db.flush_wal(false))?;
+
         let is_durable = tails.append(record).await?;
         if is_durable {
             reached("append made durable in the tails");

@@ -1,5 +1,4 @@
-//! Tests of the tails. A copy of an open log's directory is a crash image that lacks every write since
-//! the last checkpoint, because RocksDB buffers those in memory.
+//! Tests of the tails, on copies of an open log's files.
 
 use std::os::unix::fs::FileExt;
 
@@ -31,8 +30,28 @@ impl LogStore {
         self.sync().await.unwrap();
     }
 
-    /// Returns a copy of the log's files as a power loss would leave them.
+    /// Returns a copy of the log's files as the worst power loss would leave them: the database lacks
+    /// everything that only the tails have made durable.
     pub(crate) fn crash_image(&self) -> TempDir {
+        let image = self.kill_image();
+        let marked = marker(image.path()).last;
+
+        if tail::read_mark(image.path(), tail::FILES[0]).unwrap().last != marked {
+            let mut batch = WriteBatch::default();
+            let first_lost = keys::entry(marked.unwrap().index() + 1);
+            batch.delete_range(first_lost.as_slice(), keys::ENTRIES_END);
+            batch.delete(keys::COMMITTED);
+
+            let path = image.path().join(LOG_DIR);
+            let db = rocksdb::DB::open(&rocks::log_options().unwrap(), path).unwrap();
+            db.write(batch).unwrap();
+            db.flush_wal(true).unwrap();
+        }
+        image
+    }
+
+    /// Returns a copy of the log's files as a killed process would leave them.
+    fn kill_image(&self) -> TempDir {
         let image = TempDir::new().unwrap();
 
         self.db().disable_file_deletions().unwrap();
@@ -203,6 +222,17 @@ async fn a_start_refuses_when_both_tails_lack_something() {
 }
 
 #[tokio::test]
+async fn a_killed_process_leaves_a_third_copy() {
+    let (_dir, log) = log_up_to(5).await;
+
+    let image = log.kill_image();
+    for name in tail::FILES {
+        overwrite(&image.path().join(name), PAGE_BYTES, &[0; 5 * PAGE_BYTES]);
+    }
+    assert_eq!(open(image.path()).last_index(), 5);
+}
+
+#[tokio::test]
 async fn a_record_that_contradicts_the_log_is_refused() {
     let (dir, _log) = log_up_to(3).await;
     let (other_dir, mut other) = log_up_to(1).await;
@@ -344,7 +374,7 @@ async fn a_gap_above_the_marker_is_no_damage() {
     let (_dir, log) = log_up_to(5).await;
     log.delete_entry(3);
     log.db().flush_wal(true).unwrap();
-    let image = log.crash_image();
+    let image = log.kill_image();
 
     StoredLog::open(image.path()).unwrap().verify().unwrap();
     assert_eq!(terms_and_indexes(&mut open(image.path())).await.len(), 6);
@@ -353,8 +383,7 @@ async fn a_gap_above_the_marker_is_no_damage() {
 #[tokio::test]
 async fn damage_to_the_write_ahead_file_above_the_marker_is_healed() {
     let (_dir, log) = log_up_to(9).await;
-    log.db().flush_wal(true).unwrap();
-    let image = log.crash_image();
+    let image = log.kill_image();
 
     let wal = write_ahead_log(image.path());
     let middle = fs::metadata(&wal).unwrap().len() as usize / 2;

@@ -16,6 +16,7 @@ async fn crashed(voters: &[NodeId]) -> Directory {
     let mut log = LogStore::open_unchecked(dir.path()).unwrap();
     log.create_tails().await;
     for entry in entries.drain(4..) {
+        log.save_committed(Some(log_id(1, 3))).await.unwrap();
         log.blocking_append([entry]).await.unwrap();
     }
     let image = log.crash_image();
@@ -104,6 +105,8 @@ async fn a_recovery_counts_the_entries_in_the_tails_as_lost_after_a_gap() {
 
     assert_eq!(dir.recover().await, (Some(LogFault::LostEntries(3..=7)), 2));
     assert!(dir.path().join("damaged-log/9/tail-1").exists());
+    let log = dir.open().await.unwrap().log;
+    assert_eq!(log.committed(), Some(log_id(1, 2)));
 }
 
 #[tokio::test]

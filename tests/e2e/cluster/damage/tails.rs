@@ -1,4 +1,4 @@
-//! A killed node's newest writes are only in its two tails, and the disk damages those.
+//! The disk damages the tails of a killed node.
 
 use std::fs;
 
@@ -48,7 +48,7 @@ fn a_node_starts_with_one_intact_tail_and_refuses_to_start_with_none() {
         fs::remove_file(&first)?;
         restart_and_read(&mut cluster, "removed").await?;
 
-        // Only the recreated tail has these writes.
+        // The recreated tail is the only intact one.
         write_and_kill(&mut cluster, "corrupted").await?;
         for page in 1..fs::metadata(&second)?.len() / PAGE_BYTES {
             flip(&second, page * PAGE_BYTES + 20, 0)?;
