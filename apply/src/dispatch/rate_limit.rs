@@ -18,6 +18,9 @@ pub struct Pause {
 }
 
 impl Pause {
+    /// The notice of a wait whose length is unknown.
+    pub const NOTICE: &str = "Waiting for a rate limit.";
+
     /// Returns the next pause of a task that has `waited` so far. It lasts for the server's
     /// `retry_after`. Without one, it grows with `waited`.
     pub(super) fn new(retry_after: Option<Duration>, waited: Duration) -> Self {
@@ -30,7 +33,7 @@ impl Pause {
             let seconds = duration.as_millis().div_ceil(1_000);
             Some(format!("Waiting {seconds} seconds for a rate limit."))
         } else if (waited..waited + duration).contains(&RATE_LIMIT_NOTICE_AFTER) {
-            Some("Waiting for a rate limit.".to_owned())
+            Some(Self::NOTICE.to_owned())
         } else {
             None
         };

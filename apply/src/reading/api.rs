@@ -58,9 +58,7 @@ impl<'a> Api<'a> {
                 has_namespaces: body["has_namespaces"] == true,
             }),
             body => {
-                let body = body.unwrap_or_default();
-                let words = strings(&body["errors"]).flat_map(str::split_whitespace);
-                let message = words.collect::<Vec<_>>().join(" ");
+                let message = error_message(&body.unwrap_or_default());
                 let mut error = Error::new(match message.as_str() {
                     "" => format!("failed to {verb} {path}: unexpected response (HTTP {status})"),
                     message => format!("failed to {verb} {path} (HTTP {status}): {message}"),
@@ -106,6 +104,18 @@ impl<'a> Api<'a> {
         warnings.extend(reply.warnings);
         Ok(reply.data)
     }
+}
+
+/// Returns the errors of a response on one line. Vault's phrase, which comes first, is omitted if the
+/// next error starts with it.
+fn error_message(body: &Value) -> String {
+    let mut errors = Vec::from_iter(strings(&body["errors"]));
+    if matches!(errors[..], [phrase, detail, ..] if detail.starts_with(phrase)) {
+        errors.remove(0);
+    }
+
+    let words = errors.into_iter().flat_map(str::split_whitespace);
+    words.collect::<Vec<_>>().join(" ")
 }
 
 /// Runs requests concurrently, and returns their results in order. The first failure ends all of

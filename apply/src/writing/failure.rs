@@ -26,15 +26,20 @@ pub(super) fn describe(
     is_applied: Vec<bool>,
     failures: Vec<FailedChange>,
 ) -> Error {
-    let mut error = if failures.is_empty() {
-        let count = is_applied.iter().filter(|is_applied| **is_applied).count();
-        let total = is_applied.len();
-        Error::new(format!(
+    let count = is_applied.iter().filter(|is_applied| **is_applied).count();
+    let total = is_applied.len();
+
+    let mut error = Error::default();
+    if failures.is_empty() {
+        error.add(Error::new(format!(
             "interrupted after {count} of {total} changes; run the command again to apply the rest"
-        ))
+        )));
     } else {
-        Error::default()
-    };
+        let remaining = total - count;
+        error.add_note(&format!(
+            "Stopped after {count} of {total} changes, with {remaining} remaining."
+        ));
+    }
     error.is_transient = failures.iter().all(|failure| failure.error.is_transient);
 
     let mut uncertain = Vec::new();

@@ -90,6 +90,12 @@ pub async fn apply(
         }
 
         let is_interrupted = cluster.is_interrupted();
+        if is_interrupted {
+            // A change that was waiting for a rate limit has not failed.
+            run.failures
+                .retain(|failure| failure.may_be_applied || failure.error.status != Some(429));
+        }
+
         let gain = run.needed_gain(&pending).filter(|_| !is_interrupted);
         let Some(gain) = gain.and_then(|position| pending.remove(position)) else {
             return Err(describe(plan, &secrets, run.is_applied, run.failures));

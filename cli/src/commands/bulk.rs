@@ -66,6 +66,11 @@ pub(super) fn stopping_error<I>(errors: &[(I, Error)]) -> Option<&(I, Error)> {
         .min_by_key(|(_, error)| (is_rate_limit(error), is_overload(error)))
 }
 
+/// Returns whether Ctrl-C ended the wait that followed this rejection by a rate limit.
+pub(super) fn is_interrupted_wait(error: &Error) -> bool {
+    interrupt::is_requested() && is_rate_limit(error)
+}
+
 fn is_rate_limit(error: &Error) -> bool {
     error.reason() == Some("RATE_LIMITED")
 }

@@ -1,6 +1,6 @@
 //! Sends the requests of a plan over HTTP. It never resends a write that may have been applied.
 
-use std::time::Duration;
+use std::{sync::Once, time::Duration};
 
 use tenure_apply::{BoxFuture, Cluster, Method, Pause, Request, ResendRules, Response};
 use tenure_client::{APPLIED_HEADER, Secret, scanned_share};
@@ -13,6 +13,7 @@ use tenure_outbound::{
 use crate::{
     commands::bulk,
     connection::ConnectionArgs,
+    console::Console,
     env::Env,
     failure::Failure,
     interrupt,
@@ -28,6 +29,7 @@ pub(super) struct HttpCluster {
     transport: ApiTransport,
     namespace: String,
     scanned_tokens: Counter,
+    rate_limit_notice: Once,
 }
 
 impl HttpCluster {
@@ -42,6 +44,7 @@ impl HttpCluster {
                 transport,
                 namespace,
                 scanned_tokens: Counter::default(),
+                rate_limit_notice: Once::new(),
             })
     }
 
@@ -68,6 +71,14 @@ impl HttpCluster {
         match self.transport.find_unsealed_node(STATUS_TIMEOUT).await {
             Ok(_) => Ok(()),
             Err(problem) => Err(Failure::local(format!("Error connecting: {problem}"))),
+        }
+    }
+
+    /// Prints a notice for the first rate limit whose delay is short enough to wait for.
+    fn report_rate_limit(&self, verdict: Verdict) {
+        if verdict.retry_after().unwrap_or_default() < RETRY_WINDOW {
+            self.rate_limit_notice
+                .call_once(|| Console::new().error(Pause::NOTICE));
         }
     }
 
@@ -100,7 +111,12 @@ impl HttpCluster {
             let verdict = match sent.as_ref().map(|response| response.status().as_u16()) {
                 Ok(412) => Verdict::MayHaveEffect(None),
                 Ok(429) if !rules.includes_rate_limits => Verdict::Final,
-                Ok(429 | 502..=504) | Err(_) => Verdict::for_result(&sent),
+                Ok(429) => {
+                    let verdict = Verdict::for_result(&sent);
+                    self.report_rate_limit(verdict);
+                    verdict
+                }
+                Ok(502..=504) | Err(_) => Verdict::for_result(&sent),
                 Ok(_) => Verdict::Final,
             };
             if verdict.allows_retry(delivery) {

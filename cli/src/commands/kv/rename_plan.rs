@@ -11,7 +11,7 @@ use tenure_client::{Applied, Code, Error, ErrorKind, proto};
 
 use super::{
     super::{
-        bulk::{Bulk, stopping_error},
+        bulk::{Bulk, is_interrupted_wait, stopping_error},
         common::new_request_id,
         list::{KEYS_MAX, PAGE_ROWS},
     },
@@ -176,10 +176,15 @@ impl MovePlan {
     /// Explains the error that stopped the command, and lists the outcome of each failed move.
     fn combined_failure(&self, errors: &[(&SecretMove, Error)]) -> Option<Failure> {
         let (first, error) = stopping_error(errors)?;
-        let failure = self.failure("moving", first, error);
         if !self.is_directory {
-            return Some(failure);
+            return Some(self.failure("moving", first, error));
         }
+
+        let failure = if is_interrupted_wait(error) {
+            interrupted()
+        } else {
+            self.failure("moving", first, error)
+        };
 
         let lines = errors.iter().map(|(one, error)| {
             let outcome = if one.may_be_applied.load(Relaxed) {
@@ -187,7 +192,14 @@ impl MovePlan {
             } else {
                 "Did not move"
             };
-            format!("{outcome} {}: {error}", self.describe(one))
+            let line = format!("{outcome} {}", self.describe(one));
+
+            // The first error is already printed above the list.
+            if one.source == first.source || is_interrupted_wait(error) {
+                line
+            } else {
+                format!("{line}: {error}")
+            }
         });
         Some(failure.with_note(&Vec::from_iter(lines).join("\n")))
     }

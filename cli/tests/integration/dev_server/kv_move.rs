@@ -180,6 +180,9 @@ fn ctrl_c_reports_every_move_in_flight() {
         ("[1/3] Moved secret/team/", 1),
         ("Did not move secret/team/", 2),
         ("Moved 1 of 3 secrets", 1),
+        ("Error: the move was interrupted", 1),
+        ("RATE_LIMITED", 0),
+        ("Equivalent Vault error", 0),
     ] {
         assert_eq!(output.matches(text).count(), count, "{text}\n{output}");
     }

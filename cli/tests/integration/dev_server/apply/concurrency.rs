@@ -273,6 +273,7 @@ async fn a_failure_reports_every_write_in_flight() {
         &outcome.result.unwrap_err().to_string(),
         &[
             "policy \"p01\": failed to write sys/policies/acl/p01 (HTTP 400): rejected\n",
+            "Stopped after 2 of 6 changes, with 4 remaining.",
             "may have been applied: policy \"p02\", policy \"p03\"",
         ],
     );
@@ -369,4 +370,27 @@ fn ctrl_c_reports_the_applied_changes() {
 
     assert_contains(&output, &["exit 130", "created policy \"p02\""]);
     assert!(!output.contains("created policy \"p00\""), "{output}");
+    assert_contains(&output, &["interrupted after "]);
+    assert!(!output.contains("HTTP 429"), "{output}");
+}
+
+#[test]
+fn a_plan_reports_that_its_reads_wait_for_a_rate_limit() {
+    let server = DevServer::start_empty();
+    server.write("config/main.hcl", &policies(3));
+    server.run(
+        "tenure apply config
+         tenure quota rate-limit write slow -path=sys/policies -rate=1 -interval=1h",
+    );
+
+    let output = server.run_with_jobs(
+        "tenure plan config >output 2>&1 &
+         wait_for grep -q 'for a rate limit' output
+         kill -INT $!
+         wait $! || true
+         cat output",
+    );
+
+    let notices = output.matches("Waiting for a rate limit.").count();
+    assert_eq!(notices, 1, "{output}");
 }

@@ -108,13 +108,11 @@ async fn apply_converges_after_a_crash_at_every_step() {
         server.write("config/main.hcl", config);
         let crashes = Crashes::default();
         while let Err(error) = run(&server, &options(&server), Some(&crashes), "").await {
-            assert!(
-                error
-                    .to_string()
-                    .contains(": crashed\nThe outcome is unknown")
-                    && error.is_transient(),
-                "{error}"
+            assert_contains(
+                &error.to_string(),
+                &[": crashed\nStopped after ", "\nThe outcome is unknown"],
             );
+            assert!(error.is_transient(), "{error}");
         }
         assert!(crashes.into_inner().unwrap().len() >= crashes_min);
         assert_eq!(server.export(), reference.export());

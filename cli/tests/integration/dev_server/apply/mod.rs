@@ -309,7 +309,8 @@ fn a_login_lasts_for_one_command_and_every_write_is_authorized_and_audited() {
     server.assert_fails(
         apply,
         1,
-        "team/b.hcl:1: policy \"other\": failed to write sys/policies/acl/other (HTTP 403)",
+        "team/b.hcl:1: policy \"other\": failed to write sys/policies/acl/other (HTTP 403): \
+         permission denied: ",
     );
     let tokens = server.run("tenure list -format=json auth/token/accessors");
     assert_eq!(
