@@ -250,7 +250,8 @@ fn a_bad_collector_affects_no_request() {
         let (mut export, _) = silent.accept().await?;
         http.send("GET", "/v1/auth/token/lookup-self", &headers, "").await?.must_be(200)?;
 
-        export.readable().await?;
+        // A response that precedes its request is a connection error, which the node retries.
+        export.read_u8().await?;
         export.write_all(b"HTTP/1.1 401 canary\r\ncontent-length: 6\r\n\r\ncanary").await?;
         node.wait_for_log("the collector responded with status 401").await?;
 
