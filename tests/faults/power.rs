@@ -1,6 +1,7 @@
 //! Power loss: all nodes die and restart with only their synced data (see `lostwrite.c`).
 
 use std::fs;
+use std::path::{Path, PathBuf};
 
 use tenure_raft::log::{marker::Marker, tail};
 use tenure_tests::cluster::{Node, WAIT_TIMEOUT};
@@ -208,6 +209,72 @@ fn a_start_raises_the_marker_to_the_end_of_the_log() {
     assert!(Marker::read(&path).unwrap().last >= last);
 }
 
+/// Returns the files of a directory's log that contain `text`, relative to it, and the offsets.
+fn find_in_log(dir: &Path, text: &str) -> Vec<(PathBuf, usize)> {
+    let entries = fs::read_dir(dir.join("log")).unwrap();
+
+    entries
+        .filter_map(|entry| {
+            let file = Path::new("log").join(entry.unwrap().file_name());
+            // A running node deletes obsolete files.
+            let content = fs::read(dir.join(&file)).ok()?;
+            let mut windows = content.windows(text.len());
+            Some((file, windows.position(|bytes| bytes == text.as_bytes())?))
+        })
+        .collect()
+}
+
+/// Durably changes a file of a stopped node.
+fn damage_file(node: &Node, file: &Path, damage: impl FnOnce(&mut [u8])) {
+    let mut content = fs::read(node.data.join(file)).unwrap();
+    damage(&mut content);
+
+    for dir in [&node.data, &node.mirror] {
+        fs::write(dir.join(file), &content).unwrap();
+    }
+}
+
+/// Tails without records look intact, so only the log can keep the write.
+#[test]
+#[ignore = "system: elections"]
+fn an_idle_node_syncs_its_log_and_then_survives_the_loss_of_both_tails_records() {
+    const VALUE: &str = "written-before-a-quiet-time";
+    const HEADER_BYTES: usize = 4096;
+
+    let scenario = Scenario::new("an_idle_node_syncs_its_log");
+    let mut cluster = Cluster::start(&scenario, options(1));
+
+    let node = &cluster.nodes[0];
+    node.call("entries 3").unwrap();
+    node.call(&format!("put key {VALUE}")).unwrap();
+    eventually("the log is synced", WAIT_TIMEOUT, || {
+        let mut found = find_in_log(&node.mirror, VALUE);
+        found.pop().ok_or("it lacks the write")
+    });
+    cluster.cut_power(None);
+
+    let node = &cluster.nodes[0];
+    let marked = Marker::read(&node.data.join(MARKER)).unwrap().last;
+    assert!(marked.unwrap().index() < covered_index(node));
+    for name in tail::FILES {
+        damage_file(node, name.as_ref(), |content| {
+            content[HEADER_BYTES..].fill(0);
+        });
+    }
+
+    cluster.restart(0);
+    check_value(&cluster, VALUE);
+}
+
+fn check_value(cluster: &Cluster, value: &str) {
+    cluster.wait_active();
+
+    let found = eventually("a read", WAIT_TIMEOUT, || {
+        cluster.nodes[0].call("getri key")
+    });
+    assert!(found.ends_with(value), "{found}");
+}
+
 /// The power fails in a checkpoint, after the log's fsync. The disk then damages an entry that the
 /// marker does not cover.
 #[test]
@@ -230,31 +297,13 @@ fn a_damaged_entry_above_the_marker_is_healed_from_the_tails() {
     cluster.cut_power(None);
 
     let node = &cluster.nodes[0];
-    let mut damaged_files = 0;
-    for entry in fs::read_dir(node.data.join("log")).unwrap() {
-        let name = entry.unwrap().file_name();
-        let mut content = fs::read(node.data.join("log").join(&name)).unwrap();
-        let mut windows = content.windows(VALUE.len());
-
-        if let Some(offset) = windows.position(|bytes| bytes == VALUE.as_bytes()) {
-            content[offset] ^= 1;
-            for dir in [&node.data, &node.mirror] {
-                fs::write(dir.join("log").join(&name), &content).unwrap();
-            }
-            damaged_files += 1;
-        }
-    }
-    assert_eq!(damaged_files, 1);
+    let [(file, offset)] = find_in_log(&node.data, VALUE).try_into().unwrap();
+    damage_file(node, &file, |content| content[offset] ^= 1);
 
     // The second start has only the log, because the first one has zeroed the tails.
     for _ in 0..2 {
         cluster.restart(0);
-        cluster.wait_active();
-        let found = eventually("a read", WAIT_TIMEOUT, || {
-            cluster.nodes[0].call("getri key")
-        });
-        assert!(found.ends_with(VALUE), "{found}");
-
+        check_value(&cluster, VALUE);
         cluster.cut_power(None);
     }
 }

@@ -1,7 +1,8 @@
 //! The thread that makes the log durable. It takes a batch of jobs from the queue, makes it durable in
 //! one of two ways, and only then notifies the waiters:
 //!
-//! - A small batch of appends is written to both [tails](super::tail) at once.
+//! - A small batch of appends is written to both [tails](super::tail) at once. The log's own fsync
+//!   follows within [`LOG_SYNC_DELAY`].
 //! - Any other batch is a **checkpoint**: an fsync of the log, and then of the [marker](super::marker).
 //!
 //! It also handles truncations, purges and repairs, to keep them in order.
@@ -11,6 +12,8 @@
 //!
 //! The functions are `async` only so that the simulator can run them as a task. On a real thread
 //! they block and never suspend.
+
+mod tail_creation;
 
 use std::{
     io,
@@ -33,20 +36,18 @@ use super::{
     keys,
     marker::{Mark, Marker},
     rewrite,
-    tail::{self, NewTails, Record, TailFile, Tails},
+    tail::{Record, TailFile, Tails},
 };
 use crate::{
     codec,
-    data_dir::{files, layout::MARKER_FILE},
-    limits::TAILS_CLUSTER_VERSION,
+    data_dir::layout::MARKER_FILE,
     rocks,
     types::{LogId, Vote},
 };
 
-/// The time between attempts to create the tails, as on a full disk.
-const CREATION_RETRY_DELAY: Duration = Duration::from_secs(60);
-/// The tails must not take the last of the disk's space.
-const CREATION_FREE_BYTES_MIN: u64 = 8 << 20;
+/// How long the tails may be the only durable copies of an entry. If both lost their last records, a
+/// start would take that for a torn write.
+const LOG_SYNC_DELAY: Duration = Duration::from_secs(1);
 
 /// The files of a log that was just opened.
 pub(super) struct Opened {
@@ -68,6 +69,7 @@ pub(super) fn spawn(
         marker: opened.marker,
         tails: None,
         creation_failed_at: None,
+        log_sync_due: None,
         follows_append: false,
         failure: None,
     };
@@ -83,6 +85,8 @@ struct SyncThread {
     creation_failed_at: Option<Instant>,
     /// The last entry that the marker or the tails cover.
     durable: Option<LogId>,
+    /// Set while the tails have records that the log has not fsynced.
+    log_sync_due: Option<Instant>,
     /// Whether the last batch only appended entries. The first append after any other write is a
     /// checkpoint: its entry in the marker proves to a start that the earlier write has survived.
     follows_append: bool,
@@ -98,7 +102,7 @@ impl SyncThread {
         loop {
             self.create_tails_if_due().await;
 
-            let Some(first) = queue.recv().await else {
+            let Some(first) = self.next_job(&mut queue).await else {
                 return;
             };
             let (batch, exclusive_job) = SyncBatch::collect(first, &mut queue);
@@ -135,62 +139,21 @@ impl SyncThread {
         }
     }
 
-    /// Creates the tails if the log has lost one, or if the cluster version allows them. An earlier
-    /// release would ignore them, and so lose acknowledged entries.
-    async fn create_tails_if_due(&mut self) {
-        if self.tails.is_some() || self.failure.is_some() {
-            return;
-        }
-
-        let is_allowed = self.marker.mark().has_tails
-            || self.inner.applied_cluster_version() >= Some(TAILS_CLUSTER_VERSION);
-        let must_wait = (self.creation_failed_at)
-            .is_some_and(|failed_at| failed_at.elapsed() < CREATION_RETRY_DELAY);
-        if !is_allowed || must_wait {
-            return;
-        }
-
-        match self.create_tail_files() {
-            Ok(tails) => {
-                self.tails = tails;
-                let recorded = self.record_tails().await;
-                self.record_failure(&recorded);
-                reached("tails created");
+    /// Waits for a job, and fsyncs the log when that is due. Returns `None` once the queue is closed.
+    async fn next_job(&mut self, queue: &mut JobReceiver<Job>) -> Option<Job> {
+        if let Some(due) = self.log_sync_due.filter(|_| self.failure.is_none()) {
+            // Check the time first, because a busy queue never times out.
+            if let Some(remaining) = due.checked_duration_since(Instant::now())
+                && let Ok(job) = queue.recv_timeout(remaining).await
+            {
+                return Some(job);
             }
-            Err(error) => {
-                tracing::warn!(
-                    %error,
-                    "failed to create the Raft log's tail files, so commits are slower; retrying in \
-                     {CREATION_RETRY_DELAY:?}"
-                );
-                self.creation_failed_at = Some(Instant::now());
-            }
-        }
-    }
 
-    fn create_tail_files(&self) -> io::Result<Option<Tails>> {
-        if files::disk_space(&self.inner.data_dir)?.free < CREATION_FREE_BYTES_MIN {
-            return Err(io::ErrorKind::StorageFull.into());
+            let result = self.sync_log().await;
+            self.record_failure(&result);
         }
 
-        let mut tails = NewTails::new()?;
-        for name in tail::FILES {
-            let _timer = self.inner.sync_timer.start();
-            tails.create(&self.inner.data_dir.join(name))?;
-        }
-        Tails::start(tails.files)
-    }
-
-    /// Records in both slots of the marker that the tails exist.
-    async fn record_tails(&mut self) -> io::Result<()> {
-        let _timer = self.inner.sync_timer.start();
-        let mark = Mark {
-            has_tails: true,
-            ..self.marker.mark()
-        };
-
-        self.marker.set(mark).await?;
-        self.marker.duplicate().await
+        queue.recv().await
     }
 
     async fn run_batch(&mut self, mut batch: SyncBatch) {
@@ -249,6 +212,8 @@ impl SyncThread {
 
         let is_durable = tails.append(record).await?;
         if is_durable {
+            self.log_sync_due
+                .get_or_insert_with(|| Instant::now() + LOG_SYNC_DELAY);
             reached("append made durable in the tails");
         }
         Ok(is_durable)
@@ -270,6 +235,16 @@ impl SyncThread {
         memory.vote_sync = Some((Instant::now(), began.elapsed()));
     }
 
+    /// Fsyncs the log, but leaves the marker, so that the tails can still heal the log's end.
+    async fn sync_log(&mut self) -> io::Result<()> {
+        let _timer = self.inner.sync_timer.start();
+        self.log_sync_due = None;
+        reached("log synced behind the tails");
+
+        simulated_fsync().await;
+        self.inner.with_db(|db| db.flush_wal(true))
+    }
+
     /// Fsyncs the log before the marker, so that the marker is never ahead. After that, nothing
     /// depends on the tails' records.
     async fn checkpoint(&mut self, mark: Mark) -> io::Result<()> {
@@ -279,6 +254,7 @@ impl SyncThread {
         self.marker.set(mark).await?;
 
         self.durable = mark.last;
+        self.log_sync_due = None;
         if let Some(tails) = &mut self.tails {
             tails.rewind();
         }

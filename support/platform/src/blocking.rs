@@ -4,7 +4,7 @@
 use std::{
     io,
     pin::pin,
-    sync::mpsc as std_mpsc,
+    sync::mpsc::{self as std_mpsc, RecvTimeoutError},
     task::{Context, Waker},
     thread,
     time::Duration,
@@ -85,7 +85,7 @@ pub fn spawn_thread(name: &str, work: impl FnOnce() + Send + 'static) -> io::Res
 }
 
 /// Runs a worker loop on a new thread, or in a simulation, as a task. The loop may await only
-/// [`JobReceiver::recv`] and [`simulated_fsync`], which never suspend it on a real thread.
+/// a [`JobReceiver`] and [`simulated_fsync`], which never suspend it on a real thread.
 ///
 /// # Errors
 /// The thread could not be created.
@@ -159,6 +159,21 @@ impl<T> JobReceiver<T> {
             Self::Thread(receiver) => receiver.recv().ok(),
             #[cfg(feature = "simulator")]
             Self::Task(receiver) => receiver.recv().await,
+        }
+    }
+
+    /// Like [`Self::recv`], but waits at most for `limit`.
+    ///
+    /// # Errors
+    /// No job arrived in time, or the queue is empty and the sender is dropped.
+    pub async fn recv_timeout(&mut self, limit: Duration) -> Result<T, RecvTimeoutError> {
+        match self {
+            Self::Thread(receiver) => receiver.recv_timeout(limit),
+            #[cfg(feature = "simulator")]
+            Self::Task(receiver) => match timeout(limit, receiver.recv()).await {
+                Ok(job) => job.ok_or(RecvTimeoutError::Disconnected),
+                Err(_) => Err(RecvTimeoutError::Timeout),
+            },
         }
     }
 

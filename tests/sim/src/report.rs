@@ -44,6 +44,7 @@ const PATHS: &[&str] = &[
     "log purged",
     "log rebased onto the state",
     "log retained for a follower's snapshot",
+    "log synced behind the tails",
     "log truncated",
     "majority served beside a disabled node",
     "marker raised at startup",
