@@ -1,0 +1,145 @@
+package tenure
+
+// Mutual TLS between gRPC services. A connection keeps the certificates of its handshake, so it must
+// never carry a call after either has expired.
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+)
+
+// anyName admits every certificate from the mount.
+const anyName = "*"
+
+// GRPCServerOptions returns the credentials and interceptors of a gRPC server that admits only
+// clients with one of the names: a DNS name, IP address or URI. "*" admits every certificate from
+// the mount. Pass them before other chained interceptors, and pass no other credentials.
+//
+// Each call checks the client's name and expiry. The server asks a client to reconnect well before
+// either certificate of its connection expires, and ends the calls that are still running then.
+func (s *TLSSource) GRPCServerOptions(clientNames ...string) ([]grpc.ServerOption, error) {
+	check := peerCheck{source: s, names: append([]string(nil), clientNames...)}
+	isValid := len(clientNames) > 0
+	for _, name := range clientNames {
+		isValid = isValid && name != ""
+		check.admitsAnyName = check.admitsAnyName || name == anyName
+	}
+	if !isValid {
+		return nil, fmt.Errorf("tenure: invalid client names %q: give non-empty names, or %q to admit every certificate from the mount", clientNames, anyName)
+	}
+
+	return []grpc.ServerOption{
+		grpc.Creds(newExpiringCredentials(s.ServerConfig())),
+		grpc.ChainUnaryInterceptor(check.unary),
+		grpc.ChainStreamInterceptor(check.stream),
+	}, nil
+}
+
+// GRPCDialOption returns the credentials of a gRPC client, which verify the server as ClientConfig
+// does. The client reconnects well before either certificate of its connection expires, and ends
+// the calls that are still running then.
+func (s *TLSSource) GRPCDialOption(serverName string) grpc.DialOption {
+	return grpc.WithTransportCredentials(newExpiringCredentials(s.ClientConfig(serverName)))
+}
+
+// peerCheck decides whether a client may make a call. The handshake has verified its certificate.
+type peerCheck struct {
+	source        *TLSSource
+	names         []string
+	admitsAnyName bool
+}
+
+func (c peerCheck) unary(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	if err := c.admit(ctx); err != nil {
+		return nil, err
+	}
+	return next(ctx, request)
+}
+
+func (c peerCheck) stream(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+	if err := c.admit(stream.Context()); err != nil {
+		return err
+	}
+	return next(server, stream)
+}
+
+func (c peerCheck) admit(ctx context.Context) error {
+	var info credentials.TLSInfo
+	if client, ok := peer.FromContext(ctx); ok {
+		info, _ = client.AuthInfo.(credentials.TLSInfo)
+	}
+	switch chain := info.State.PeerCertificates; {
+	case len(chain) == 0:
+		return status.Error(codes.Unauthenticated, "the client presented no valid certificate")
+	case !time.Now().Before(chain[0].NotAfter):
+		return status.Error(codes.Unauthenticated, "the client's certificate has expired")
+	case !c.admitsAnyName && !hasName(chain[0], c.names):
+		return status.Error(codes.PermissionDenied, "the client's certificate has none of the allowed names")
+	case c.source.certificates.scope.closed():
+		return status.Error(codes.Unavailable, "the server has no valid certificate")
+	}
+	return nil
+}
+
+// expiringCredentials are TLS credentials whose connections end with their certificates.
+type expiringCredentials struct {
+	credentials.TransportCredentials
+	config *tls.Config
+}
+
+func newExpiringCredentials(config *tls.Config) credentials.TransportCredentials {
+	// A resumed session would have the certificates of an earlier handshake.
+	config.SessionTicketsDisabled = true
+	return expiringCredentials{credentials.NewTLS(config), config}
+}
+
+func (c expiringCredentials) Clone() credentials.TransportCredentials {
+	return expiringCredentials{c.TransportCredentials.Clone(), c.config}
+}
+
+func (c expiringCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	var own *tls.Certificate
+	config := c.config.Clone()
+	config.GetCertificate = func(hello *tls.ClientHelloInfo) (_ *tls.Certificate, err error) {
+		own, err = c.config.GetCertificate(hello)
+		return own, err
+	}
+	conn, info, err := credentials.NewTLS(config).ServerHandshake(raw)
+	if err != nil {
+		return nil, nil, err
+	}
+	return newServerConn(conn, raw, firstExpiry(own, info)), info, nil
+}
+
+func (c expiringCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	var own *tls.Certificate
+	config := c.config.Clone()
+	config.GetClientCertificate = func(request *tls.CertificateRequestInfo) (_ *tls.Certificate, err error) {
+		own, err = c.config.GetClientCertificate(request)
+		return own, err
+	}
+	conn, info, err := credentials.NewTLS(config).ClientHandshake(ctx, authority, raw)
+	if err != nil {
+		return nil, nil, err
+	}
+	return newClientConn(conn, raw, firstExpiry(own, info)), info, nil
+}
+
+// firstExpiry returns when the first certificate of a handshake expires. own is nil if the server
+// requested none. The verifier has rejected a peer without one.
+func firstExpiry(own *tls.Certificate, info credentials.AuthInfo) time.Time {
+	expiry := info.(credentials.TLSInfo).State.PeerCertificates[0].NotAfter
+	if own != nil && own.Leaf.NotAfter.Before(expiry) {
+		return own.Leaf.NotAfter
+	}
+	return expiry
+}
