@@ -138,12 +138,26 @@ class TlsTest(ScriptedTest):
         assert lease is not None
         self.root.revoke_lease(lease.id)
         eventually(lambda: "second" in handshake(server, peer.client_context()))
+        outdated = peer.client_context()
         self.root.delete("mesh/issuer/first")
-        eventually(lambda: not handshake(server, peer.client_context()))
+        eventually(lambda: not handshake(server, outdated))
         self.assertTrue(handshake(server, source.client_context()))
         client = source.client_context()
         source.close()
         self.assertFalse(handshake(server, client))
+
+    def test_a_certificate_is_replaced_when_its_issuer_is_deleted(self) -> None:
+        self.enter(mock.patch("tenure._tls.TRUST_REFRESH_S", 0.1))
+        create_pki(self.root, "leaked")
+        source = self.session().tls_source("orders", NAME, mount="leaked")
+        server = source.server_context()
+        create_ca(self.root, "leaked", "second")
+        eventually(lambda: len(source._trust.current()) == 2)
+        self.assertIn("first", handshake(server, source.client_context()))
+
+        self.root.delete("leaked/issuer/first")
+        eventually(lambda: "second" in handshake(server, source.client_context()))
+        self.assertEqual(len(self.root.list("leaked/certs").keys), 4, "two CAs and two leaves")
 
     def test_a_certificate_is_replaced_when_its_time_runs_out(self) -> None:
         create_pki(self.root, "renewed")

@@ -33,6 +33,11 @@ class Schedule(NamedTuple):
 _SESSION_SCHEDULE = Schedule(failover_margin_s=5.0, cutoff_s=2.0)
 
 
+def renewal_margin(ttl: float, schedule: Schedule = _SESSION_SCHEDULE) -> float:
+    """Returns the time left at a renewal: a third of the TTL, or up to two if the TTL is short."""
+    return max(min(schedule.failover_margin_s, ttl * 2 / 3), ttl / 3)
+
+
 class Lifetime:
     """One thread renews, and any thread may invalidate. Times use the monotonic clock."""
 
@@ -106,7 +111,6 @@ class Lifetime:
 
     def _extend(self, sent_at: float, ttl: float) -> None:
         self._ttl, self._expires_at, self._backoff = ttl, sent_at + ttl, Backoff(0.1)
-        # Renew after two thirds of the TTL, or as early as one third if the TTL is short.
-        delay = ttl - max(min(self._schedule.failover_margin_s, ttl * 2 / 3), ttl / 3)
+        delay = ttl - renewal_margin(ttl, self._schedule)
         is_last = ttl <= 0 or (self._is_final and ttl <= self._schedule.cutoff_s)
         self.renew_at = math.inf if is_last else sent_at + delay * random.uniform(0.9, 1)

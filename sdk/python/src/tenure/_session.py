@@ -8,6 +8,7 @@ early: the application has the remaining time to switch.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
@@ -126,7 +127,7 @@ class Session:
         ttl: float | None = None,
         mount: str = "pki",
     ) -> TlsSource:
-        """Like `maintain_certificate`, but returns a source of `ssl` contexts for mutual TLS."""
+        """Like `maintain_certificate`, but returns a source of mutual TLS for gRPC and `ssl`."""
         issue = _certificate_issuer(mount, role, common_name, alt_names, ip_sans, uri_sans, ttl)
         worker = self._open_worker()
         trust = TrustUpdater(worker, self.client.with_token(None).pki.at(mount))
@@ -137,7 +138,9 @@ class Session:
             trust.refresh()
             return certificate
 
-        return TlsSource(_start(CredentialUpdater(worker, issue_and_trust)), _start(trust))
+        trust.own = CredentialUpdater(worker, issue_and_trust)
+        lifetime_s = trust.own.latest.expire_time.timestamp() - time.time()
+        return TlsSource(_start(trust.own), _start(trust), lifetime_s)
 
     def track_secret(self, path: str, *, mount: str = "secret") -> Handle[KvSecret]:
         """Reads a kv secret, and returns a handle that always holds its latest version.

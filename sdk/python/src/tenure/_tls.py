@@ -1,4 +1,4 @@
-"""`ssl` contexts that follow a maintained certificate and the CAs of its pki mount."""
+"""TLS sources, which follow a maintained certificate and the CAs of its pki mount."""
 
 from __future__ import annotations
 
@@ -9,12 +9,19 @@ import threading
 import time
 from collections.abc import Iterable
 
+import grpc
+
 from ._convert import to_names
 from ._errors import NotFoundError, TenureError
 from ._files import load_identity
+from ._grpc_channel import Channel, Options, channel_options
+from ._grpc_credentials import Identity, server_credentials, server_options
+from ._grpc_interceptors import Interceptor
+from ._grpc_peers import PeerCheck
 from ._handle import Handle, HandleWorker
 from ._login import LoginWorker
 from ._pki import Certificate, Pki
+from ._updaters import CredentialUpdater
 
 log = logging.getLogger("tenure")
 
@@ -23,7 +30,10 @@ TRUST_REFRESH_S = 10.0
 
 
 class TrustUpdater(HandleWorker[tuple[str, ...]]):
-    """Polls the CA certificates of a mount. They stay unchanged during an outage."""
+    """Polls the CA certificates of a mount. They stay unchanged during an outage.
+
+    Peers reject a certificate whose issuer was deleted, so it also starts the replacement of one.
+    """
 
     def __init__(self, session: LoginWorker, pki: Pki) -> None:
         super().__init__(session, pki.ca_certificates())
@@ -31,11 +41,22 @@ class TrustUpdater(HandleWorker[tuple[str, ...]]):
         self._refresh_at = time.monotonic() + TRUST_REFRESH_S
         # Keeps an older result from replacing a newer one.
         self._refreshing = threading.Lock()
+        # The updater of the source's own certificate. It is set before this worker starts.
+        self.own: CredentialUpdater[Certificate]
 
     def step(self) -> float:
         if time.monotonic() >= self._refresh_at:
+            # A certificate from after the refresh could have an issuer that the refresh missed.
+            certificate = self.own.latest
             self.refresh()
+            if self.error is None and self._lacks_issuer_of(certificate):
+                self.own.replace_early(certificate)
         return self._refresh_at
+
+    def _lacks_issuer_of(self, certificate: Certificate) -> bool:
+        if isinstance(self.value, TenureError) or not certificate.ca_chain:
+            return False
+        return certificate.ca_chain[0].strip() not in (root.strip() for root in self.value)
 
     def refresh(self) -> None:
         with self._refreshing:
@@ -51,16 +72,19 @@ class TrustUpdater(HandleWorker[tuple[str, ...]]):
 
 
 class TlsContexts:
-    """Creates contexts that present a maintained certificate, and trust its pki mount's issuers.
+    """Creates TLS settings that present a maintained certificate, and trust its mount's issuers.
 
     Any CA that those have signed is trusted too, even a deleted intermediate. Revocation lists are
     not checked. No method blocks or calls the server.
     """
 
-    def __init__(self, certificates: Handle[Certificate], trust: Handle[tuple[str, ...]]) -> None:
+    def __init__(
+        self, certificates: Handle[Certificate], trust: Handle[tuple[str, ...]], lifetime_s: float
+    ) -> None:
         self._certificates = certificates
         self._trust = trust
         self._context = functools.lru_cache(maxsize=8)(_create_context)
+        self._lifetime_s = lifetime_s
 
     def server_context(
         self, *, verify_clients: bool = True, alpn_protocols: Iterable[str] = ()
@@ -89,9 +113,27 @@ class TlsContexts:
         """Returns a context with the current certificate and CAs. Call it for each connection."""
         return self._current(False, True, to_names(alpn_protocols))
 
+    def grpc_server_credentials(self) -> grpc.ServerCredentials:
+        """Returns credentials that use the current certificate and CAs for each handshake.
+
+        They require any certificate from the mount. Give the server `allow` and
+        `grpc_server_options` too, or an open connection outlives its certificates.
+        """
+        return server_credentials(self._identity)
+
+    def grpc_server_options(self) -> list[tuple[str, int]]:
+        """Returns options with which a gRPC server closes its connections gracefully in time.
+
+        A connection takes new calls for about a twelfth of the certificate's lifetime. Its calls
+        then have almost a quarter of the lifetime to finish.
+        """
+        return server_options(self._lifetime_s)
+
+    def _identity(self) -> Identity:
+        return Identity(self._certificates.current(), self._trust.current())
+
     def _current(self, is_server: bool, verify: bool, alpn: tuple[str, ...]) -> ssl.SSLContext:
-        certificate, roots = self._certificates.current(), self._trust.current()
-        return self._context(certificate, roots, is_server, verify, alpn)
+        return self._context(*self._identity(), is_server, verify, alpn)
 
     def _close(self) -> None:
         self._certificates.close()
@@ -99,15 +141,32 @@ class TlsContexts:
 
 
 class TlsSource(TlsContexts):
-    """A source of `ssl` contexts, which runs until it, its session or its client is closed."""
+    """Mutual TLS for gRPC and `ssl`. It runs until it, its session or its client is closed."""
 
     @property
     def certificates(self) -> Handle[Certificate]:
         """The handle of the certificate."""
         return self._certificates
 
+    def allow(self, *names: str) -> grpc.ServerInterceptor:
+        """Returns a server interceptor that checks the client's name and expiry at each call.
+
+        A name is a DNS name, an IP address or a URI. `"*"` admits every certificate from the mount.
+        A call is cancelled when its client's certificate expires. List this interceptor first.
+        """
+        return Interceptor(PeerCheck(self._identity, names))
+
+    def grpc_channel(self, target: str, server_name: str, *, options: Options = ()) -> grpc.Channel:
+        """Returns a channel that uses the current certificate and CAs for each call.
+
+        The server's certificate must have `server_name` as a DNS name or IP address. `target` and
+        `options` are those of `grpc.secure_channel`. Without a valid certificate, a call raises
+        the error of `Handle.current`, and is not sent.
+        """
+        return Channel(self._identity, target, channel_options(server_name, options))
+
     def close(self) -> None:
-        """Stops renewing the certificate. Later handshakes of a server context fail."""
+        """Stops renewing the certificate. Later gRPC calls and a server's handshakes fail."""
         self._close()
 
     def __enter__(self) -> TlsSource:

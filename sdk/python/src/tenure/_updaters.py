@@ -107,7 +107,18 @@ class CredentialUpdater(HandleWorker[C]):
         self._retry = Retry()
         # The token of the last attempt to get a credential.
         self._attempted_with = self._issued.owner
+        self._unwanted: C | None = None
         super().__init__(session, self._issued.credential, self._issued.lifetimes)
+
+    @property
+    def latest(self) -> C:
+        """The last credential that was issued, even if it has expired."""
+        return self._issued.credential
+
+    def replace_early(self, credential: C) -> None:
+        """Starts the replacement of `credential`, which stays available until that succeeds."""
+        self._unwanted = credential
+        self.wake()
 
     def step(self) -> float:
         self._issued.lifetime.renew_if_due(self._issued.renew)
@@ -125,7 +136,7 @@ class CredentialUpdater(HandleWorker[C]):
 
     def _replace_at(self, login: Login) -> float:
         issued = self._issued
-        due = issued.lifetime.replace_at
+        due = 0 if issued.credential is self._unwanted else issued.lifetime.replace_at
         if issued.lease_id:
             due = min(due, issued.owner.lifetime.expires_at) if issued.owner is login else 0
         return max(due, self._retry.at)

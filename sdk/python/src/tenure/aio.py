@@ -11,9 +11,10 @@ import asyncio
 import functools
 import inspect
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from typing import Any, Concatenate, Generic, Protocol, cast
 
+import grpc
 from grpc import StatusCode
 
 from . import _client, _handle, _session, _tls
@@ -21,6 +22,9 @@ from ._auth import AuthMethod, TokenInfo
 from ._calls import Calls
 from ._credentials import Lease
 from ._errors import ConfigError, DeadlineExceededError, TenureError
+from ._grpc_channel import AsyncChannel, Options, channel_options
+from ._grpc_interceptors import AsyncInterceptor
+from ._grpc_peers import PeerCheck
 from ._kv import AsyncKv as Kv
 from ._lease_watch import AsyncLeaseWatch as LeaseWatch
 from ._maintained_lease import AsyncMaintainedLease as MaintainedLease
@@ -158,15 +162,31 @@ class Handle(_handle.BaseHandle[T], Generic[T]):
 
 
 class TlsSource(_tls.TlsContexts):
-    """A source of `ssl` contexts, which runs until it, its session or its client is closed."""
+    """Mutual TLS for gRPC and `ssl`. It runs until it, its session or its client is closed."""
 
     @property
     def certificates(self) -> Handle[Certificate]:
         """The handle of the certificate."""
         return Handle(self._certificates._worker)
 
+    def allow(self, *names: str) -> grpc.aio.ServerInterceptor:
+        """Returns an interceptor for `grpc.aio.server`. See `tenure.TlsSource.allow`."""
+        return AsyncInterceptor(PeerCheck(self._identity, names))
+
+    def grpc_channel(
+        self,
+        target: str,
+        server_name: str,
+        *,
+        options: Options = (),
+        interceptors: Sequence[grpc.aio.ClientInterceptor] = (),
+    ) -> grpc.aio.Channel:
+        """Returns a channel for the current event loop. See `tenure.TlsSource.grpc_channel`."""
+        options = channel_options(server_name, options)
+        return AsyncChannel(self._identity, target, options, interceptors)
+
     async def close(self) -> None:
-        """Stops renewing the certificate. Later handshakes of a server context fail."""
+        """Stops renewing the certificate. Later gRPC calls and a server's handshakes fail."""
         self._close()
 
     async def __aenter__(self) -> TlsSource:
@@ -194,7 +214,7 @@ def _tls_method(
     async def start(self: Session, /, *args: P.args, **kwargs: P.kwargs) -> TlsSource:
         create = functools.partial(method, self._session, *args, **kwargs)
         source = await in_thread(create, _tls.TlsSource.close)
-        return TlsSource(source._certificates, source._trust)
+        return TlsSource(source._certificates, source._trust, source._lifetime_s)
 
     return start
 

@@ -1,0 +1,104 @@
+"""Decides which peers may call a gRPC server, and ends the calls that outlive a certificate.
+
+A connection keeps the certificate of its handshake, so a call must never rely on an earlier check.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+from grpc import StatusCode
+
+from ._cleanup import best_effort
+from ._errors import ConfigError, TenureError
+from ._grpc_credentials import Identity
+from ._x509 import parse_certificate
+
+ANY_NAME = "*"
+
+
+class Rejection(Exception):
+    """The status with which a call fails."""
+
+    def __init__(self, code: StatusCode, details: str) -> None:
+        super().__init__(details)
+        self.code = code
+        self.details = details
+
+
+# Ends a call. It runs in another thread, and must not block.
+EndCall = Callable[[Rejection], object]
+
+
+class PeerCheck:
+    """The rules of one interceptor, and the calls in progress that it has admitted."""
+
+    def __init__(self, current: Callable[[], Identity], names: Sequence[str]) -> None:
+        if not names or not all(isinstance(name, str) and name for name in names):
+            raise ConfigError(
+                "allow needs the clients' names as non-empty strings, one in each argument, or "
+                f"{ANY_NAME!r} to admit every certificate from the mount"
+            )
+        self._current = current
+        self._names = names
+        # Guards the attributes below. All times are Unix times.
+        self._lock = threading.Lock()
+        self._deadlines: dict[EndCall, float] = {}
+        self._timer: threading.Timer | None = None
+        self._timer_at = math.inf
+
+    def admit(self, auth_context: Mapping[str, Iterable[bytes]], end: EndCall) -> None:
+        """Raises `Rejection`, or calls `end` when a certificate expires before `release`."""
+        deadline = self._check(next(iter(auth_context.get("x509_pem_cert", ())), b""))
+        with self._lock:
+            self._deadlines[end] = deadline
+            self._wake_by(deadline)
+
+    def release(self, end: EndCall) -> None:
+        with self._lock:
+            self._deadlines.pop(end, None)
+
+    def _check(self, pem: bytes) -> float:
+        """Returns the time until which a call may run."""
+        try:
+            peer = parse_certificate(pem)
+        except ValueError:
+            details = "the client presented no valid certificate"
+            raise Rejection(StatusCode.UNAUTHENTICATED, details) from None
+        if time.time() >= peer.expires_at:
+            raise Rejection(StatusCode.UNAUTHENTICATED, "the client's certificate has expired")
+        if not any(name == ANY_NAME or peer.has_name(name) for name in self._names):
+            details = "the client's certificate has none of the allowed names"
+            raise Rejection(StatusCode.PERMISSION_DENIED, details)
+
+        try:
+            own = self._current().certificate
+        except TenureError:
+            raise Rejection(StatusCode.UNAVAILABLE, "the server has no valid certificate") from None
+        return min(peer.expires_at, own.expire_time.timestamp())
+
+    def _wake_by(self, deadline: float) -> None:
+        if deadline >= self._timer_at:
+            return
+        if self._timer is not None:
+            self._timer.cancel()
+        delay = min(deadline - time.time(), threading.TIMEOUT_MAX)
+        self._timer, self._timer_at = threading.Timer(delay, self._end_expired_calls), deadline
+        self._timer.name, self._timer.daemon = "tenure-call-expiry", True
+        self._timer.start()
+
+    def _end_expired_calls(self) -> None:
+        with self._lock:
+            now = time.time()
+            expired = [end for end, deadline in self._deadlines.items() if deadline <= now]
+            for end in expired:
+                del self._deadlines[end]
+            self._timer_at = math.inf
+            self._wake_by(min(self._deadlines.values(), default=math.inf))
+
+        for end in expired:
+            with best_effort("end a call"):
+                end(Rejection(StatusCode.UNAVAILABLE, "the connection's certificate has expired"))

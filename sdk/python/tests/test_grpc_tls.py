@@ -1,0 +1,251 @@
+"""Tests mutual TLS between gRPC services, with certificates from a real node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import ssl
+import threading
+import time
+import unittest
+from collections.abc import Callable
+from typing import Any
+from unittest import mock
+
+import grpc
+from grpc import StatusCode
+from grpc_services import CALL_TYPES, HOLD, Service, serve, serve_async
+from support import TIMEOUT_S, create_ca, create_pki, eventually
+
+import tenure
+import tenure.aio
+from tenure._x509 import parse_certificate
+
+SERVER, CLIENT = "stock.svc.internal", "orders.svc.internal"
+SHORT_TTL_S = 4
+
+
+def method_of(channel: Any, service: str, call_type: str) -> Callable[[], Any]:
+    """Binds a method once, as a stub does."""
+    method = getattr(channel, call_type)(f"/{service}/{call_type}", _registered_method=True)
+    is_unary = call_type.startswith("unary")
+    return lambda: method(b"a" if is_unary else iter([b"a"]), timeout=TIMEOUT_S)
+
+
+def result_of(method: Callable[[], Any]) -> bytes | StatusCode:
+    """Returns the response of a blocking channel's method, or the code of its failure."""
+    try:
+        response = method()
+        return response if isinstance(response, bytes) else b"".join(response)
+    except grpc.RpcError as error:
+        return error.code()
+
+
+async def results_of(channel: grpc.Channel, service: str) -> set[bytes | StatusCode]:
+    methods = [method_of(channel, service, call_type) for call_type in CALL_TYPES]
+    return await asyncio.to_thread(lambda: set(map(result_of, methods)))
+
+
+class GrpcTlsTest(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        asyncio.get_running_loop().set_debug(False)
+        self.stack = contextlib.AsyncExitStack()
+        self.addAsyncCleanup(self.stack.aclose)
+        self.root = self.stack.enter_context(tenure.Client.from_env().with_timeout(TIMEOUT_S))
+        self.mount = self._testMethodName
+        create_pki(self.root, self.mount)
+        self.root.patch(f"{self.mount}/roles/orders", {"allowed_uri_sans": "*"})
+
+        token = tenure.Token(os.environ["TENURE_TOKEN"])
+        self.session = self.root.session(token)
+        client = await self.stack.enter_async_context(tenure.aio.Client.from_env())
+        self.async_session = await client.with_timeout(TIMEOUT_S).session(token)
+
+    def source(self, name: str, **request: Any) -> tenure.TlsSource:
+        return self.session.tls_source("orders", name, **{"mount": self.mount, **request})
+
+    async def async_source(self, name: str, **request: Any) -> tenure.aio.TlsSource:
+        return await self.async_session.tls_source("orders", name, mount=self.mount, **request)
+
+    async def services(self, *names: str, **request: Any) -> list[tuple[Service, str]]:
+        """Starts a blocking and an asyncio server, and returns each kind of handler."""
+        blocking = self.stack.enter_context(serve(self.source(SERVER, **request), *names))
+        source = await self.async_source(SERVER, **request)
+        other = await self.stack.enter_async_context(serve_async(source, *names))
+        kinds = ("blocking", "generator", "writer")
+        return [(blocking, "blocking"), *((other, kind) for kind in kinds)]
+
+    def channel(self, source: tenure.TlsSource, service: Service, name: str = SERVER) -> Any:
+        return self.stack.enter_context(source.grpc_channel(service.target, name))
+
+    def static_channel(self, certificate: tenure.Certificate, service: Service) -> Any:
+        """Returns a channel that never renews its certificate."""
+        roots = "\n".join(self.root.pki.at(self.mount).ca_certificates())
+        pems = (roots, certificate.private_key.expose(), certificate.full_chain)
+        credentials = grpc.ssl_channel_credentials(*(pem.encode() for pem in pems))
+        options = [("grpc.ssl_target_name_override", SERVER)]
+        return self.stack.enter_context(grpc.secure_channel(service.target, credentials, options))
+
+    async def test_one_channel_lasts_three_lifetimes(self) -> None:
+        end = time.monotonic() + 3 * SHORT_TTL_S
+
+        async def call(service: Service, ttl: int | None, is_async: bool) -> None:
+            channel: Any
+            if is_async:
+                source = await self.async_source(CLIENT, ttl=ttl)
+                channel = source.grpc_channel(service.target, SERVER)
+                await self.stack.enter_async_context(channel)
+                await channel.channel_ready()
+            else:
+                channel = self.channel(self.source(CLIENT, ttl=ttl), service)
+            methods = [method_of(channel, "blocking", call_type) for call_type in CALL_TYPES]
+
+            connections: set[bytes | StatusCode] = set()
+            while time.monotonic() < end:
+                for method in methods:
+                    if not is_async:
+                        connections.add(await asyncio.to_thread(result_of, method))
+                    elif hasattr(started := method(), "__aiter__"):
+                        connections.update([response async for response in started])
+                    else:
+                        connections.add(await started)
+                await asyncio.sleep(0.05)
+            self.assertEqual([c for c in connections if isinstance(c, StatusCode)], [])
+            self.assertGreater(len(connections), 3, "each certificate needs a new connection")
+            self.assertLess(len(channel._replaced), 4, "expired channels are closed")
+
+        # Either side's certificate can be the one that expires.
+        calls, streams = [], []
+        for server_ttl, client_ttl in ((SHORT_TTL_S, None), (None, SHORT_TTL_S)):
+            (blocking, _), (other, _), *_ = await self.services(CLIENT, ttl=server_ttl)
+            calls += [call(blocking, client_ttl, True), call(other, client_ttl, False)]
+            channel = self.channel(self.source(CLIENT, ttl=client_ttl), blocking)
+            streams.append(channel.unary_stream("/blocking/unary_stream")(HOLD))
+            await asyncio.to_thread(next, streams[-1])
+        await asyncio.gather(*calls)
+        self.assertEqual([stream.is_active() for stream in streams], [False, False])
+
+    async def test_calls_end_with_the_clients_certificate(self) -> None:
+        services = await self.services(CLIENT)
+        certificate = self.root.pki.at(self.mount).issue("orders", CLIENT, ttl=SHORT_TTL_S)
+        done = threading.Event()
+        self.addCleanup(done.set)
+
+        streams, channels = [], []
+        for service, kind in services:
+            channels.append(channel := self.static_channel(certificate, service))
+            streams.append(channel.unary_stream(f"/{kind}/unary_stream")(HOLD, TIMEOUT_S))
+            await asyncio.to_thread(next, streams[-1])
+            # These wait for a request that never comes.
+            for start in (
+                channel.stream_unary(f"/{kind}/stream_unary").future,
+                channel.stream_stream(f"/{kind}/stream_stream"),
+            ):
+                streams.append(start(iter(done.wait, True), TIMEOUT_S))
+
+        codes = [await asyncio.to_thread(stream.code) for stream in streams]
+        self.assertGreaterEqual(time.time(), certificate.expire_time.timestamp())
+        self.assertEqual(codes, 3 * [StatusCode.CANCELLED] + 9 * [StatusCode.UNAVAILABLE])
+        await asyncio.to_thread(eventually, lambda: services[1][0].interrupted == 2)
+        for channel, (service, kind) in zip(channels, services, strict=True):
+            calls = service.calls
+            self.assertEqual(await results_of(channel, kind), {StatusCode.UNAUTHENTICATED})
+            self.assertEqual(service.calls, calls)
+
+    async def test_only_the_allowed_names_may_call(self) -> None:
+        uri = "spiffe://example.com/cart"
+        services = await self.services(CLIENT.upper(), uri, "::1")
+        other = "other.svc.internal"
+        outsider = self.source(other, alt_names=f"a.{CLIENT}", uri_sans=f"{uri}/a", ip_sans="::2")
+        for service, kind in services:
+            results = await results_of(self.channel(outsider, service), kind)
+            self.assertEqual((results, service.calls), ({StatusCode.PERMISSION_DENIED}, 0))
+
+        for source in (
+            self.source(CLIENT),
+            self.source("*.svc.internal"),
+            self.source(other, uri_sans=uri),
+            self.source(other, ip_sans="::1"),
+        ):
+            for service, kind in services:
+                (result,) = await results_of(self.channel(source, service), kind)
+                self.assertIsInstance(result, bytes)
+
+        everyone = self.stack.enter_context(serve(self.source(SERVER), "*"))
+        channel = self.channel(outsider, everyone)
+        self.assertIsInstance((await results_of(channel, "blocking")).pop(), bytes)
+        self.assertEqual(await results_of(channel, "unknown"), {StatusCode.UNIMPLEMENTED})
+        wrong_name = self.channel(outsider, everyone, CLIENT)
+        self.assertEqual(await results_of(wrong_name, "blocking"), {StatusCode.UNAVAILABLE})
+
+    async def test_both_sides_follow_the_cas_of_an_intermediate_mount(self) -> None:
+        self.stack.enter_context(mock.patch("tenure._tls.TRUST_REFRESH_S", 0.1))
+        parent, self.mount = self.mount, f"{self.mount}-intermediate"
+        create_pki(self.root, self.mount)
+        fields = {"common_name": "intermediate", "key_type": "ec"}
+        csr = self.root.write(f"{self.mount}/intermediate/generate/internal", fields).data["csr"]
+        signed = self.root.write(f"{parent}/root/sign-intermediate", {"csr": csr, "ttl": "2h"})
+        imported = {"certificate": signed.data["certificate"]}
+        issuers = self.root.write(f"{self.mount}/intermediate/set-signed", imported).data
+        issuer = issuers["imported_issuers"][0]
+        self.root.write(f"{self.mount}/config/issuers", {"default": issuer})
+
+        server, client = self.source(SERVER), self.source(CLIENT)
+        service = self.stack.enter_context(serve(server, CLIENT))
+        channel, first = self.channel(client, service), client.certificates.current()
+        grpc.channel_ready_future(channel).result(TIMEOUT_S)
+        call = method_of(channel, "blocking", "unary_unary")
+        before = call()
+
+        def connect(certificate: tenure.Certificate) -> bytes | StatusCode:
+            channel = self.static_channel(certificate, service)
+            return result_of(method_of(channel, "blocking", "unary_unary"))
+
+        foreign = self.root.pki.at(parent).issue("orders", CLIENT)
+        self.assertEqual(connect(foreign), StatusCode.UNAVAILABLE)
+        create_ca(self.root, self.mount, "second")
+        self.root.delete(f"{self.mount}/issuer/{issuer}")
+        eventually(lambda: server.certificates.current().ca_chain != first.ca_chain)
+        eventually(lambda: client.certificates.current().ca_chain != first.ca_chain)
+        self.assertNotEqual(call(), before)
+        self.assertEqual(connect(first), StatusCode.UNAVAILABLE)
+
+    async def test_a_source_without_cas_or_a_certificate_fails_closed(self) -> None:
+        certificate = self.root.pki.at(self.mount).issue("orders", CLIENT)
+        server, client = self.source(SERVER), self.source(CLIENT)
+        service = self.stack.enter_context(serve(server, CLIENT))
+        channel = self.channel(client, service)
+        method_of(channel, "blocking", "unary_unary")()
+
+        unavailable = {StatusCode.UNAVAILABLE}
+        with mock.patch.object(server._trust, "current", return_value=()):
+            fresh = self.static_channel(certificate, service)
+            self.assertEqual(await results_of(fresh, "blocking"), unavailable)
+        server.close()
+        self.assertEqual(await results_of(channel, "blocking"), unavailable)
+        client.close()
+        self.assertRaises(tenure.ClosedError, method_of(channel, "blocking", "unary_unary"))
+        self.assertEqual(service.calls, 1)
+
+    async def test_invalid_input_is_rejected(self) -> None:
+        source = self.source(SERVER)
+        invalid: list[Any] = [(), ("",), (CLIENT, None), ([CLIENT],)]
+        for names in invalid:
+            self.assertRaisesRegex(tenure.ConfigError, "names", source.allow, *names)
+        for name in ("", "spiffe://example.com/stock"):
+            self.assertRaisesRegex(tenure.ConfigError, "DNS", source.grpc_channel, "a:1", name)
+        with self.assertRaisesRegex(tenure.ConfigError, "conflicts"):
+            source.grpc_channel("a:1", SERVER, options=[("grpc.ssl_target_name_override", "a")])
+
+        certificate = source.certificates.current()
+        parsed = parse_certificate(certificate.certificate.encode())
+        self.assertEqual(parsed.expires_at, certificate.expire_time.timestamp())
+        der = ssl.PEM_cert_to_DER_cert(certificate.certificate)
+        for index in range(len(der)):
+            truncated = ssl.DER_cert_to_PEM_cert(der[:index]).encode()
+            self.assertRaises(ValueError, parse_certificate, truncated)
+            for byte in (b"\x00", b"\xff"):
+                damaged = ssl.DER_cert_to_PEM_cert(der[:index] + byte + der[index + 1 :])
+                with contextlib.suppress(ValueError):
+                    parse_certificate(damaged.encode())
