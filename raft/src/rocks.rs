@@ -54,7 +54,7 @@ pub fn log_options() -> Result<Options, rocksdb::Error> {
     let mut options = common_options(1)?;
 
     // `append` writes to the WAL buffer. The sync thread flushes it for each batch, and fsyncs it
-    // at each checkpoint.
+    // at each checkpoint, or else after a second.
     options.set_manual_wal_flush(true);
     // A power failure can corrupt the unsynced tail or leave holes in it. Recovery keeps everything
     // before the first hole, and the log's marker file then verifies that no *synced* record was

@@ -234,36 +234,54 @@ fn damage_file(node: &Node, file: &Path, damage: impl FnOnce(&mut [u8])) {
     }
 }
 
-/// Tails without records look intact, so only the log can keep the write.
-#[test]
-#[ignore = "system: elections"]
-fn an_idle_node_syncs_its_log_and_then_survives_the_loss_of_both_tails_records() {
-    const VALUE: &str = "written-before-a-quiet-time";
+/// Waits for the log's fsync of a write, and then erases the records of both tails. Such tails look
+/// intact, so only the log can keep the write.
+fn run_loss_of_both_tails_records(name: &str, keeps_writing: bool) {
+    const VALUE: &str = "kept-by-the-log-alone";
     const HEADER_BYTES: usize = 4096;
 
-    let scenario = Scenario::new("an_idle_node_syncs_its_log");
+    let scenario = Scenario::new(name);
     let mut cluster = Cluster::start(&scenario, options(1));
 
     let node = &cluster.nodes[0];
     node.call("entries 3").unwrap();
+    let marked = || Marker::read(&node.data.join(MARKER)).unwrap().last;
+    let marked_before = marked();
     node.call(&format!("put key {VALUE}")).unwrap();
+
     eventually("the log is synced", WAIT_TIMEOUT, || {
+        if keeps_writing {
+            // At this rate, the tails take several seconds to fill.
+            node.call("put other value").unwrap();
+            std::thread::sleep(std::time::Duration::from_millis(20));
+        }
+
         let mut found = find_in_log(&node.mirror, VALUE);
         found.pop().ok_or("it lacks the write")
     });
+    assert_eq!(marked(), marked_before, "a checkpoint has synced the log");
     cluster.cut_power(None);
 
-    let node = &cluster.nodes[0];
-    let marked = Marker::read(&node.data.join(MARKER)).unwrap().last;
-    assert!(marked.unwrap().index() < covered_index(node));
     for name in tail::FILES {
-        damage_file(node, name.as_ref(), |content| {
+        damage_file(&cluster.nodes[0], name.as_ref(), |content| {
             content[HEADER_BYTES..].fill(0);
         });
     }
 
     cluster.restart(0);
     check_value(&cluster, VALUE);
+}
+
+#[test]
+#[ignore = "system: elections"]
+fn an_idle_node_syncs_its_log_behind_the_tails() {
+    run_loss_of_both_tails_records("an_idle_node_syncs_its_log", false);
+}
+
+#[test]
+#[ignore = "system: elections"]
+fn later_writes_do_not_postpone_the_sync_of_the_log() {
+    run_loss_of_both_tails_records("later_writes_do_not_postpone_the_sync", true);
 }
 
 fn check_value(cluster: &Cluster, value: &str) {

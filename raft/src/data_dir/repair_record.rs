@@ -54,7 +54,7 @@ impl RepairRecord {
     /// Durably records that `part`, such as "Raft log", is about to be repaired. Blocks.
     pub fn add(&self, part: &str) {
         tracing::warn!(
-            "repairing this node's damaged {part} from its other data; check the disk, and see \
+            "repairing this node's damaged {part} from intact data; check the disk, and see \
              docs/operations/damaged-nodes.md"
         );
 

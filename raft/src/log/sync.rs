@@ -2,7 +2,7 @@
 //! one of two ways, and only then notifies the waiters:
 //!
 //! - A small batch of appends is written to both [tails](super::tail) at once. The log's own fsync
-//!   follows within [`LOG_SYNC_DELAY`].
+//!   follows after [`LOG_SYNC_DELAY`].
 //! - Any other batch is a **checkpoint**: an fsync of the log, and then of the [marker](super::marker).
 //!
 //! It also handles truncations, purges and repairs, to keep them in order.
@@ -45,8 +45,8 @@ use crate::{
     types::{LogId, Vote},
 };
 
-/// How long the tails may be the only durable copies of an entry. If both lost their last records, a
-/// start would take that for a torn write.
+/// The time from a commit to the tails until the log's fsync is due. Until then, a start would take the
+/// loss of both tails' last records for a torn write.
 const LOG_SYNC_DELAY: Duration = Duration::from_secs(1);
 
 /// The files of a log that was just opened.
@@ -144,7 +144,7 @@ impl SyncThread {
         if let Some(due) = self.log_sync_due.filter(|_| self.failure.is_none()) {
             // Check the time first, because a busy queue never times out.
             if let Some(remaining) = due.checked_duration_since(Instant::now())
-                && let Ok(job) = queue.recv_timeout(remaining).await
+                && let Some(job) = queue.recv_timeout(remaining).await
             {
                 return Some(job);
             }
@@ -267,12 +267,12 @@ impl SyncThread {
         self.checkpoint(Mark { last, ..mark }).await
     }
 
-    /// Returns whether some entries are durable only in the tails.
+    /// Returns whether the tails cover entries beyond the marker, even if the log has fsynced them.
     fn depends_on_tails(&self) -> bool {
         self.durable != self.marker.mark().last
     }
 
-    /// Runs a checkpoint if some entries are durable only in the tails.
+    /// Runs a checkpoint if the marker is behind the tails.
     async fn checkpoint_tails(&mut self) -> io::Result<()> {
         if self.depends_on_tails() {
             self.checkpoint_at(self.durable).await?;

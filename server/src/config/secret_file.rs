@@ -59,7 +59,10 @@ fn read_with(path: &Path, patience: Patience) -> io::Result<Zeroizing<Vec<u8>>> 
 
     let metadata = file.metadata()?;
     if is_accessible_to_others(metadata.mode(), metadata.gid()) {
-        tracing::warn!(path = %path.display(), "this file holds a secret, and is accessible to users other than its owner");
+        tracing::warn!(
+            path = %path.display(),
+            "this file holds a secret, and is accessible to users other than its owner; set its mode to 0600"
+        );
     }
 
     if metadata.is_file() {

@@ -155,7 +155,7 @@ fn describe_read_errors(node: &Node) -> Option<String> {
 fn describe_repair(node: &Node) -> Option<String> {
     node.unverified_repair().map(|part| {
         format!(
-            "This node found damage in its {part}, and rebuilt it from its intact data. Its disk may \
+            "This node found damage in its {part}, and rebuilt that part from intact data. Its disk may \
              be failing. Check the disk, and then run `tenure operator raft verify` to clear this \
              problem. See docs/operations/damaged-nodes.md."
         )

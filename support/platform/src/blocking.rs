@@ -4,7 +4,7 @@
 use std::{
     io,
     pin::pin,
-    sync::mpsc::{self as std_mpsc, RecvTimeoutError},
+    sync::mpsc as std_mpsc,
     task::{Context, Waker},
     thread,
     time::Duration,
@@ -162,18 +162,12 @@ impl<T> JobReceiver<T> {
         }
     }
 
-    /// Like [`Self::recv`], but waits at most for `limit`.
-    ///
-    /// # Errors
-    /// No job arrived in time, or the queue is empty and the sender is dropped.
-    pub async fn recv_timeout(&mut self, limit: Duration) -> Result<T, RecvTimeoutError> {
+    /// Like [`Self::recv`], but also returns `None` after `limit`.
+    pub async fn recv_timeout(&mut self, limit: Duration) -> Option<T> {
         match self {
-            Self::Thread(receiver) => receiver.recv_timeout(limit),
+            Self::Thread(receiver) => receiver.recv_timeout(limit).ok(),
             #[cfg(feature = "simulator")]
-            Self::Task(receiver) => match timeout(limit, receiver.recv()).await {
-                Ok(job) => job.ok_or(RecvTimeoutError::Disconnected),
-                Err(_) => Err(RecvTimeoutError::Timeout),
-            },
+            Self::Task(receiver) => timeout(limit, receiver.recv()).await.ok().flatten(),
         }
     }
 
