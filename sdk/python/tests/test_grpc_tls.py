@@ -228,6 +228,27 @@ class GrpcTlsTest(unittest.IsolatedAsyncioTestCase):
         self.assertRaises(tenure.ClosedError, method_of(channel, "blocking", "unary_unary"))
         self.assertEqual(service.calls, 1)
 
+    async def test_channels_apply_their_interceptors(self) -> None:
+        seen = []
+
+        class Record(grpc.UnaryUnaryClientInterceptor):
+            def intercept_unary_unary(self, continuation: Any, details: Any, request: Any) -> Any:
+                seen.append("blocking")
+                return continuation(details, request)
+
+        class AsyncRecord(grpc.aio.UnaryUnaryClientInterceptor):
+            async def intercept_unary_unary(self, proceed: Any, details: Any, request: Any) -> Any:
+                seen.append("asyncio")
+                return await proceed(details, request)
+
+        target = self.stack.enter_context(serve(self.source(SERVER), CLIENT)).target
+        with self.source(CLIENT).grpc_channel(target, SERVER, interceptors=[Record()]) as channel:
+            method_of(channel, "blocking", "unary_unary")()
+        source = await self.async_source(CLIENT)
+        async with source.grpc_channel(target, SERVER, interceptors=[AsyncRecord()]) as other:
+            await method_of(other, "blocking", "unary_unary")()
+        self.assertEqual(seen, ["blocking", "asyncio"])
+
     async def test_invalid_input_is_rejected(self) -> None:
         source = self.source(SERVER)
         invalid: list[Any] = [(), ("",), (CLIENT, None), ([CLIENT],)]

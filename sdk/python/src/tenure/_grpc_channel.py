@@ -19,6 +19,12 @@ from ._grpc_credentials import Identity
 
 C = TypeVar("C", grpc.Channel, grpc.aio.Channel)
 Options = Sequence[tuple[str, Any]]
+ClientInterceptor = (
+    grpc.UnaryUnaryClientInterceptor
+    | grpc.UnaryStreamClientInterceptor
+    | grpc.StreamUnaryClientInterceptor
+    | grpc.StreamStreamClientInterceptor
+)
 Subscriber = Callable[[grpc.ChannelConnectivity], None]
 
 

@@ -18,6 +18,8 @@ from ._grpc_credentials import Identity
 from ._x509 import parse_certificate
 
 ANY_NAME = "*"
+# The timer's thread exits this long after the last call, and notices a step of the clock.
+_TIMER_MAX_S = 1.0
 
 
 class Rejection(Exception):
@@ -85,8 +87,8 @@ class PeerCheck:
             return
         if self._timer is not None:
             self._timer.cancel()
-        delay = min(deadline - time.time(), threading.TIMEOUT_MAX)
-        self._timer, self._timer_at = threading.Timer(delay, self._end_expired_calls), deadline
+        self._timer_at = min(deadline, time.time() + _TIMER_MAX_S)
+        self._timer = threading.Timer(self._timer_at - time.time(), self._end_expired_calls)
         self._timer.name, self._timer.daemon = "tenure-call-expiry", True
         self._timer.start()
 

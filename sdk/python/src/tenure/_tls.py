@@ -7,14 +7,14 @@ import logging
 import ssl
 import threading
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 import grpc
 
 from ._convert import to_names
 from ._errors import NotFoundError, TenureError
 from ._files import load_identity
-from ._grpc_channel import Channel, Options, channel_options
+from ._grpc_channel import Channel, ClientInterceptor, Options, channel_options
 from ._grpc_credentials import Identity, server_credentials, server_options
 from ._grpc_interceptors import Interceptor
 from ._grpc_peers import PeerCheck
@@ -156,14 +156,22 @@ class TlsSource(TlsContexts):
         """
         return Interceptor(PeerCheck(self._identity, names))
 
-    def grpc_channel(self, target: str, server_name: str, *, options: Options = ()) -> grpc.Channel:
+    def grpc_channel(
+        self,
+        target: str,
+        server_name: str,
+        *,
+        options: Options = (),
+        interceptors: Sequence[ClientInterceptor] = (),
+    ) -> grpc.Channel:
         """Returns a channel that uses the current certificate and CAs for each call.
 
         The server's certificate must have `server_name` as a DNS name or IP address. `target` and
         `options` are those of `grpc.secure_channel`. Without a valid certificate, a call raises
         the error of `Handle.current`, and is not sent.
         """
-        return Channel(self._identity, target, channel_options(server_name, options))
+        channel = Channel(self._identity, target, channel_options(server_name, options))
+        return grpc.intercept_channel(channel, *interceptors)
 
     def close(self) -> None:
         """Stops renewing the certificate. Later gRPC calls and a server's handshakes fail."""
