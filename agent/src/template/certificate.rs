@@ -189,27 +189,22 @@ pub(super) async fn from_files(
     is_current.then_some(fetched)
 }
 
-/// Returns whether a certificate names the key of the CA in a response of `issuer/ID/json`.
-pub(super) fn is_issued_by(found: &Fetched, issuer: &Value) -> bool {
+/// Returns whether a certificate names the key of the CA in a response of `issuer/ID/json`, or
+/// `None` if either lacks its key identifier.
+pub(super) fn is_issued_by(certificate: &Value, issuer: &Value) -> Option<bool> {
     let mut blocks = Blocks::default();
-    blocks.add(lookup(&found.value, &["Cert"]).to_string().as_bytes());
+    blocks.add(lookup(certificate, &["Cert"]).to_string().as_bytes());
     blocks.add(
         lookup(issuer, &["data", "certificate"])
             .to_string()
             .as_bytes(),
     );
 
-    let (Some(leaf), Some(ca)) = (blocks.leaves.first(), blocks.cas.first()) else {
-        return false;
-    };
+    let (leaf, ca) = (blocks.leaves.first()?, blocks.cas.first()?);
+    let (_, authority) = leaf.fields.get::<AuthorityKeyIdentifier>().ok()??;
+    let (_, key) = ca.fields.get::<SubjectKeyIdentifier>().ok()??;
 
-    match (
-        leaf.fields.get::<AuthorityKeyIdentifier>(),
-        ca.fields.get::<SubjectKeyIdentifier>(),
-    ) {
-        (Ok(Some((_, authority))), Ok(Some((_, key)))) => authority.key_identifier == Some(key.0),
-        _ => false,
-    }
+    Some(authority.key_identifier? == key.0)
 }
 
 /// Returns whether a certificate has the names that a request asks for, and no others. The role may

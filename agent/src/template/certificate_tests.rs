@@ -1,12 +1,12 @@
 //! Tests of `pkiCert` and `writeToFile`, against a fake PKI engine.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{Method, Request, Response, StatusCode};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::{Value as Json, json};
 use tenure_client::Secret;
@@ -24,12 +24,54 @@ use crate::testing::unreachable_client;
 /// Issues certificates for 100 hours, of which the parameter `age` has passed.
 #[derive(Clone)]
 struct FakePki {
-    ca: Arc<CertifiedIssuer<'static, KeyPair>>,
+    ca: Arc<Mutex<CertifiedIssuer<'static, KeyPair>>>,
+    /// The status of the list of issuers.
+    list_status: Arc<Mutex<StatusCode>>,
     issued: Arc<AtomicUsize>,
+}
+
+/// Every CA has the same name, as after a careless rotation.
+fn new_ca() -> CertifiedIssuer<'static, KeyPair> {
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+}
+
+impl FakePki {
+    fn ca_pem(&self) -> String {
+        self.ca.lock().unwrap().pem()
+    }
+
+    fn replace_ca(&self) {
+        *self.ca.lock().unwrap() = new_ca();
+    }
+
+    fn set_list_status(&self, status: StatusCode) {
+        *self.list_status.lock().unwrap() = status;
+    }
+
+    fn take_issued(&self) -> usize {
+        self.issued.swap(0, Ordering::SeqCst)
+    }
+
+    fn read(&self, path: &str) -> Response<Bytes> {
+        let (status, data) = match path {
+            "/v1/pki/issuers" => (*self.list_status.lock().unwrap(), json!({"keys": ["id"]})),
+            "/v1/pki/issuer/id/json" => (StatusCode::OK, json!({"certificate": self.ca_pem()})),
+            _ => (StatusCode::OK, json!({"type": "pki", "path": "pki/"})),
+        };
+
+        let body = json!({"data": data}).to_string().into();
+        Response::builder().status(status).body(body).unwrap()
+    }
 }
 
 impl Upstream for FakePki {
     async fn execute(&self, request: Request<Bytes>) -> Response<Bytes> {
+        if request.method() == Method::GET {
+            return self.read(request.uri().path());
+        }
+
         let fields: Json = serde_json::from_slice(request.body()).unwrap();
         let name = fields["common_name"].as_str().unwrap();
         let others = fields["alt_names"].as_str().into_iter();
@@ -43,12 +85,14 @@ impl Upstream for FakePki {
         let now = OffsetDateTime::UNIX_EPOCH + SystemTime::UNIX_EPOCH.elapsed().unwrap();
         params.not_before = now - Duration::hours(age);
         params.not_after = params.not_before + Duration::hours(100);
+        params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate().unwrap();
+        let ca = self.ca.lock().unwrap();
         let data = json!({
-            "certificate": params.signed_by(&key, &self.ca).unwrap().pem().trim(),
+            "certificate": params.signed_by(&key, &ca).unwrap().pem().trim(),
             "private_key": key.serialize_pem().trim(),
-            "issuing_ca": self.ca.pem().trim(),
-            "ca_chain": [self.ca.pem().trim()],
+            "issuing_ca": ca.pem().trim(),
+            "ca_chain": [ca.pem().trim()],
         });
         self.issued.fetch_add(1, Ordering::SeqCst);
         Response::new(json!({"data": data}).to_string().into())
@@ -62,11 +106,9 @@ struct Machine {
 
 impl Machine {
     fn new() -> Self {
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
         let pki = FakePki {
-            ca: Arc::new(ca),
+            ca: Arc::new(Mutex::new(new_ca())),
+            list_status: Arc::new(Mutex::new(StatusCode::OK)),
             issued: Arc::default(),
         };
         let dir = tempfile::tempdir().unwrap();
@@ -76,13 +118,19 @@ impl Machine {
     /// Runs an agent until it has rendered `template` to `out`, and returns how many certificates
     /// it obtained. `@` stands for the test's directory.
     async fn render(&self, template: &str) -> Result<usize, TemplateError> {
+        self.run(template, r#"command = "echo >> @/runs""#, true)
+            .await?;
+        Ok(self.pki.take_issued())
+    }
+
+    async fn run(&self, template: &str, setting: &str, exits: bool) -> Result<(), TemplateError> {
         let config = format!(
             r#"template_config {{ exit_on_retry_failure = true }}
             template {{
               contents     = {template:?}
               destination  = "@/out"
-              command      = "echo >> @/runs"
               sandbox_path = "@"
+              {setting}
             }}"#
         );
         let config = parse_config(&config.replace('@', self.dir.path().to_str().unwrap())).unwrap();
@@ -97,8 +145,16 @@ impl Machine {
         let (_session, sessions) = watch::channel(Some(Arc::new(session)));
         let (config, terminations) = (watch::channel(config).1, broadcast::channel(1).1);
         let stop = CancellationToken::new();
-        run(config, self.pki.clone(), sessions, terminations, true, stop).await?;
-        Ok(self.pki.issued.swap(0, Ordering::SeqCst))
+        run(
+            config,
+            self.pki.clone(),
+            sessions,
+            terminations,
+            exits,
+            stop,
+        )
+        .await?;
+        Ok(())
     }
 
     fn read(&self, file: &str) -> String {
@@ -144,6 +200,56 @@ async fn a_restart_reuses_the_certificate_unless_it_is_due_or_has_other_names() 
 }
 
 #[tokio::test]
+async fn a_restart_replaces_a_certificate_whose_issuer_is_known_to_be_deleted() {
+    let machine = Machine::new();
+    let template = bundle(r#""common_name=a.test""#);
+    assert_eq!(machine.render(&template).await.unwrap(), 1);
+    machine.pki.replace_ca();
+
+    for (status, issued) in [
+        (StatusCode::SERVICE_UNAVAILABLE, 0),
+        (StatusCode::NOT_FOUND, 0),
+        (StatusCode::OK, 1),
+        (StatusCode::OK, 0),
+    ] {
+        machine.pki.set_list_status(status);
+        assert_eq!(machine.render(&template).await.unwrap(), issued, "{status}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_agent_replaces_a_certificate_when_its_issuer_is_deleted_or_it_is_due() {
+    let machine = Machine::new();
+    let pki = &machine.pki;
+    let template = bundle(r#""common_name=a.test" "age=80""#);
+    let issued_within = async |minutes: u64| {
+        tokio::time::sleep(std::time::Duration::from_secs(minutes * 60)).await;
+        pki.take_issued()
+    };
+
+    let steps = async {
+        assert_eq!(issued_within(20).await, 1);
+
+        pki.set_list_status(StatusCode::SERVICE_UNAVAILABLE);
+        pki.replace_ca();
+        assert_eq!(issued_within(20).await, 0);
+
+        pki.set_list_status(StatusCode::OK);
+        assert_eq!(issued_within(6).await, 1);
+        assert!(machine.read("out").contains(&pki.ca_pem()));
+
+        // It is due after nine to ten hours, however often it is checked.
+        assert_eq!(issued_within(530).await, 0);
+        assert_eq!(issued_within(75).await, 1);
+    };
+
+    tokio::select! {
+        () = steps => {}
+        result = machine.run(&template, "", false) => panic!("the agent exited: {result:?}"),
+    }
+}
+
+#[tokio::test]
 async fn a_restart_finds_the_key_in_the_files_of_write_to_file() {
     let machine = Machine::new();
     let template = r#"{{ with pkiCert "pki/issue/app" "common_name=a.test" }}
@@ -153,7 +259,7 @@ async fn a_restart_finds_the_key_in_the_files_of_write_to_file() {
     let files = || (machine.read("tls/key"), machine.read("tls/chain"));
     assert_eq!(machine.render(template).await.unwrap(), 1);
     let (first, key_file) = (files(), machine.dir.path().join("tls/key"));
-    assert!(first.1.ends_with(&format!("{}\n", machine.pki.ca.pem())));
+    assert!(first.1.ends_with(&format!("{}\n", machine.pki.ca_pem())));
     assert_eq!(key_file.metadata().unwrap().mode() & 0o777, 0o600);
     assert_eq!(machine.render(template).await.unwrap(), 0);
     assert_eq!(files(), first);

@@ -24,6 +24,7 @@ pub(super) fn refresh_delay(validity: Validity, settings: &Settings) -> Duration
                 .until_renewal(settings.renewal_threshold)
                 .min(TTL_MAX),
         ),
+        Validity::KeptCertificate => interval,
         // Give the server time to complete the rotation.
         Validity::UntilRotation(time) => interval.min(time.saturating_add(Duration::from_secs(1))),
         Validity::File => Duration::from_millis(TEMPLATE_FILE_MS),

@@ -175,26 +175,34 @@ impl<U: Upstream> Fetcher<U> {
     }
 
     /// Returns whether a certificate from an earlier run may stand for one issued at `path`. That run
-    /// may have used another namespace, so outside the root, the mount must have its issuer.
-    pub async fn may_reuse(&self, path: &str, found: &Fetched) -> bool {
-        self.upstream.namespace().is_empty() || self.has_issuer_of(path, found).await == Ok(true)
+    /// may have used another namespace, so outside the root, the mount must be known to have its issuer.
+    pub async fn may_reuse(&self, path: &str, certificate: &Value) -> bool {
+        let has_issuer = self.has_issuer_of(path, certificate).await;
+
+        has_issuer.unwrap_or(self.upstream.namespace().is_empty())
     }
 
-    async fn has_issuer_of(&self, path: &str, found: &Fetched) -> Result<bool, String> {
-        let mount = self.find_mount(&clean_path(path)).await?.mount;
-        let Value::List(issuers) = self.list(&format!("{mount}issuers")).await?.value else {
-            return Ok(false);
+    /// Returns whether the mount of `path` has a certificate's issuer. Returns `None` if that is unknown,
+    /// as in an outage, or with an engine that lists no issuers.
+    pub async fn has_issuer_of(&self, path: &str, certificate: &Value) -> Option<bool> {
+        let mount = self.find_mount(&clean_path(path)).await.ok()?.mount;
+        let Value::List(issuers) = self.list(&format!("{mount}issuers")).await.ok()?.value else {
+            return None;
         };
 
+        let mut is_known = !issuers.is_empty();
         for id in issuers.iter() {
             let path = format!("{mount}issuer/{id}/json");
-            let reply = self.send(Method::GET, &path, Vec::new()).await?;
-            if certificate::is_issued_by(found, &reply.into_body()?) {
-                return Ok(true);
+            let reply = self.send(Method::GET, &path, Vec::new()).await.ok()?;
+
+            match certificate::is_issued_by(certificate, &reply.into_body().ok()?) {
+                Some(true) => return Some(true),
+                Some(false) => {}
+                None => is_known = false,
             }
         }
 
-        Ok(false)
+        is_known.then_some(false)
     }
 
     async fn list(&self, path: &str) -> Result<Fetched, String> {

@@ -23,6 +23,8 @@ pub(super) enum Validity {
     UntilRotation(Duration),
     /// The value is a certificate of `pkiCert`.
     Certificate(Lifetime),
+    /// The value is a certificate of `pkiCert` that was checked, and keeps its time of renewal.
+    KeptCertificate,
     /// A local file, which is polled.
     File,
 }

@@ -60,9 +60,23 @@ struct Entry {
     is_notified: bool,
     /// The time since which reads of a static role have found its rotation due.
     overdue_since: Option<Instant>,
+    /// The time at which a certificate is replaced. An earlier fetch only checks its issuer.
+    renew_at: Option<Instant>,
 }
 
 impl Entry {
+    /// Returns the delay until the next fetch, and records a new certificate's time of renewal.
+    fn plan_fetch(&mut self, validity: Validity, settings: &Settings, now: Instant) -> Duration {
+        let delay = refresh_delay(validity, settings);
+        if let Validity::Certificate(_) = validity {
+            self.renew_at = Some(now + delay);
+        }
+
+        self.renew_at.map_or(delay, |renew_at| {
+            refresh_delay(Validity::KeptCertificate, settings).min(renew_at - now)
+        })
+    }
+
     /// Returns the validity to schedule the next fetch by. A rotation can keep failing, so the reads
     /// of an overdue static role back off.
     fn back_off_if_overdue(&mut self, validity: Validity, now: Instant) -> Validity {
@@ -176,6 +190,7 @@ impl<U: Upstream> Store<U> {
                     watch: None,
                     is_notified: false,
                     overdue_since: None,
+                    renew_at: None,
                 };
                 self.entries.insert(query.clone(), entry);
                 self.queue.set(query, now);
@@ -258,26 +273,41 @@ impl<U: Upstream> Store<U> {
         while self.in_flight.len() < self.settings.max_connections
             && let Some(query) = self.queue.pop_due(now)
         {
-            self.start_fetch(query);
+            self.start_fetch(query, now);
         }
 
         self.queue.first_due_time().filter(|due| *due > now)
     }
 
-    fn start_fetch(&mut self, query: Query) {
+    fn start_fetch(&mut self, query: Query, now: Instant) {
         self.fetching.insert(query.clone(), DuringFetch::default());
 
         let fetcher = self.fetcher.clone();
         let files = self.certificate_files.remove(&query).unwrap_or_default();
         let threshold = self.settings.renewal_threshold;
+        let renew_at = self.entries.get(&query).and_then(|entry| entry.renew_at);
+        let current = (self.fetched_values.get(&query))
+            .filter(|_| renew_at.is_some_and(|renew_at| now < renew_at))
+            .cloned();
+
         self.in_flight.push(Box::pin(async move {
             if let Query::Certificate {
                 path, parameters, ..
             } = &query
-                && let Some(found) = certificate::from_files(&files, parameters, threshold).await
-                && fetcher.may_reuse(path, &found).await
             {
-                return (query, (Ok(found), None));
+                // Peers reject a certificate whose issuer was deleted.
+                if let Some(value) = current
+                    && fetcher.has_issuer_of(path, &value).await != Some(false)
+                {
+                    let validity = Validity::KeptCertificate;
+                    return (query, (Ok(Fetched { value, validity }), None));
+                }
+
+                if let Some(found) = certificate::from_files(&files, parameters, threshold).await
+                    && fetcher.may_reuse(path, &found.value).await
+                {
+                    return (query, (Ok(found), None));
+                }
             }
 
             let fetched = fetcher.fetch(&query).await;
@@ -354,7 +384,7 @@ impl<U: Upstream> Store<U> {
                 let delay = if may_be_stale {
                     Duration::from_millis(TEMPLATE_LEASE_MS_MIN)
                 } else {
-                    refresh_delay(validity, &self.settings)
+                    entry.plan_fetch(validity, &self.settings, now)
                 };
                 self.queue.set(&query, now + delay);
 
