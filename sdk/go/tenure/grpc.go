@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -21,15 +22,22 @@ import (
 const anyName = "*"
 
 // GRPCServerOptions returns the credentials and interceptors of a gRPC server that admits only
-// clients with one of the names: a DNS name, IP address or URI. "*" admits every certificate from
-// the mount. Pass them before other chained interceptors, and pass no other credentials.
+// clients with one of the names: a DNS name, IP address or URI, and not a pattern. "*" admits every
+// certificate from the mount. Pass no other credentials.
+//
+// These interceptors run first. Add your own with grpc.ChainUnaryInterceptor and
+// grpc.ChainStreamInterceptor: grpc.NewServer panics on a second grpc.UnaryInterceptor or
+// grpc.StreamInterceptor.
 //
 // Each call checks the client's name and expiry. The server asks a client to reconnect well before
-// either certificate of its connection expires, and ends the calls that are still running then.
+// either certificate of its connection expires, and cancels the calls that are still running then.
 func (s *TLSSource) GRPCServerOptions(clientNames ...string) ([]grpc.ServerOption, error) {
 	check := peerCheck{source: s, names: append([]string(nil), clientNames...)}
 	isValid := len(clientNames) > 0
 	for _, name := range clientNames {
+		if name != anyName && strings.Contains(name, anyName) {
+			return nil, fmt.Errorf("tenure: invalid client name %q: patterns are not supported; list each name, or use %q to admit every certificate from the mount", name, anyName)
+		}
 		isValid = isValid && name != ""
 		check.admitsAnyName = check.admitsAnyName || name == anyName
 	}
@@ -39,14 +47,14 @@ func (s *TLSSource) GRPCServerOptions(clientNames ...string) ([]grpc.ServerOptio
 
 	return []grpc.ServerOption{
 		grpc.Creds(newExpiringCredentials(s.ServerConfig())),
-		grpc.ChainUnaryInterceptor(check.unary),
-		grpc.ChainStreamInterceptor(check.stream),
+		grpc.UnaryInterceptor(check.unary),
+		grpc.StreamInterceptor(check.stream),
 	}, nil
 }
 
 // GRPCDialOption returns the credentials of a gRPC client, which verify the server as ClientConfig
-// does. The client reconnects well before either certificate of its connection expires, and ends
-// the calls that are still running then.
+// does. The client reconnects well before either certificate of its connection expires, and
+// cancels the calls that are still running then.
 func (s *TLSSource) GRPCDialOption(serverName string) grpc.DialOption {
 	return grpc.WithTransportCredentials(newExpiringCredentials(s.ClientConfig(serverName)))
 }
@@ -84,13 +92,14 @@ func (c peerCheck) admit(ctx context.Context) error {
 		return status.Error(codes.Unauthenticated, "the client's certificate has expired")
 	case !c.admitsAnyName && !hasName(chain[0], c.names):
 		return status.Error(codes.PermissionDenied, "the client's certificate has none of the allowed names")
-	case c.source.certificates.scope.closed():
+	}
+	if _, err := c.source.certificates.Current(); err != nil {
 		return status.Error(codes.Unavailable, "the server has no valid certificate")
 	}
 	return nil
 }
 
-// expiringCredentials are TLS credentials whose connections end with their certificates.
+// expiringCredentials are TLS credentials that close a connection when its certificates expire.
 type expiringCredentials struct {
 	credentials.TransportCredentials
 	config *tls.Config

@@ -141,7 +141,7 @@ func TestGRPCPeersWithShortLifetimes(t *testing.T) {
 
 	fixed := must(root.IssueCertificate(ctx, request))
 	fixedConfig := &tls.Config{Certificates: []tls.Certificate{*fixed.TLS()}, InsecureSkipVerify: true}
-	streamsEnd := func(t *testing.T, conn *grpc.ClientConn) {
+	streamsAreCancelled := func(t *testing.T, conn *grpc.ClientConn) {
 		var streams []grpc.ClientStream
 		for _, method := range callTypes {
 			streams = append(streams, must(openCall(t, conn, method)))
@@ -151,8 +151,19 @@ func TestGRPCPeersWithShortLifetimes(t *testing.T) {
 			expect(t, time.Until(fixed.Leaf.NotAfter) < 100*time.Millisecond, true)
 		}
 	}
-	start("a server ends streams", connectPeers(t, withTLS(fixedConfig), guarded(long)...), streamsEnd)
-	start("a client ends streams", connectPeers(t, long.GRPCDialOption("service"), grpc.Creds(credentials.NewTLS(fixedConfig))), streamsEnd)
+	start("a server cancels streams", connectPeers(t, withTLS(fixedConfig), guarded(long)...), streamsAreCancelled)
+	start("a client cancels streams", connectPeers(t, long.GRPCDialOption("service"), grpc.Creds(credentials.NewTLS(fixedConfig))), streamsAreCancelled)
+
+	request = mountCA(root, "outage")
+	client := must(session.NewTLSSource(ctx, request))
+	request.TTL = shortTTL
+	stranded := must(session.NewTLSSource(ctx, request))
+	start("a server without a certificate", connectPeers(t, withTLS(client.ClientConfig("service")), append(guarded(stranded), plain(stranded))...), func(t *testing.T, conn *grpc.ClientConn) {
+		expectCalls(t, conn, codes.OK)
+		must(root.Delete(ctx, "outage/roles/service"))
+		eventually(t, "the certificate expires", func() bool { return errorOf(stranded.Certificates().Current()) != nil })
+		expectCalls(t, conn, codes.Unavailable)
+	})
 
 	// These credentials leave the connection open, so only the interceptors notice the expiry.
 	start("each call checks", connectPeers(t, withTLS(fixedConfig), append(guarded(long), plain(long))...), func(t *testing.T, conn *grpc.ClientConn) {
@@ -197,6 +208,25 @@ func TestOnlyTheAllowedNamesMayCall(t *testing.T) {
 	expectCalls(t, connectPeers(t, grpc.WithInsecure(), options[1:]...), codes.Unauthenticated)
 	expectMessage(t, errorOf(server.GRPCServerOptions()), "invalid client names")
 	expectMessage(t, errorOf(server.GRPCServerOptions("service", "")), "invalid client names")
+	expectMessage(t, errorOf(server.GRPCServerOptions("*", "*.svc.internal")), "patterns are not supported")
+
+	// No other interceptor sees a rejected call, even if it is listed first.
+	unary := func(context.Context, any, *grpc.UnaryServerInfo, grpc.UnaryHandler) (any, error) {
+		return nil, status.Error(codes.Internal, "intercepted")
+	}
+	stream := func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error {
+		return status.Error(codes.Internal, "intercepted")
+	}
+	chained := []grpc.ServerOption{grpc.ChainUnaryInterceptor(unary), grpc.ChainStreamInterceptor(stream)}
+	for name, want := range map[string]codes.Code{"other": codes.PermissionDenied, "service": codes.Internal} {
+		expectCalls(t, connectPeers(t, client.GRPCDialOption("service"), append(chained, must(server.GRPCServerOptions(name))...)...), want)
+	}
+	for _, unchained := range []grpc.ServerOption{grpc.UnaryInterceptor(unary), grpc.StreamInterceptor(stream)} {
+		func() {
+			defer func() { expect(t, recover() != nil, true) }()
+			grpc.NewServer(append(options, unchained)...)
+		}()
+	}
 
 	conn := connect("spiffe://test/service", "*")
 	expectCalls(t, conn, codes.OK)
