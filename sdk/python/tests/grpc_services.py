@@ -17,6 +17,8 @@ import tenure.aio
 CALL_TYPES = ("unary_unary", "unary_stream", "stream_unary", "stream_stream")
 # After this request, a method with streaming responses waits instead of returning.
 HOLD = b"hold"
+# After this request, a blocking method streams responses without a pause.
+FLOOD = b"flood"
 
 
 class Service:
@@ -26,19 +28,39 @@ class Service:
         self.target = ""
         self.calls = 0
         self.interrupted = 0
+        self.floods = 0
+        # For each stream of requests, whether its iterator finished without an exception.
+        self.uploads: list[bool] = []
         self.stopping = threading.Event()
+
+    @contextlib.contextmanager
+    def _upload(self) -> Iterator[None]:
+        is_complete = False
+        try:
+            yield
+            is_complete = True
+        finally:
+            self.uploads.append(is_complete)
 
     def blocking_handlers(self) -> grpc.GenericRpcHandler:
         def respond(request: Any, context: Any) -> bytes:
             self.calls += 1
             if not isinstance(request, bytes):
-                list(request)
+                with self._upload():
+                    list(request)
             return str(context.peer()).encode()
 
         def stream(request: Any, context: Any) -> Iterator[bytes]:
             yield respond(request, context)
             if request == HOLD:
                 self.stopping.wait()
+            if request == FLOOD:
+                self.floods += 1
+                try:
+                    while True:
+                        yield bytes(1 << 20)
+                finally:
+                    self.floods -= 1
 
         return _handlers("blocking", respond, stream)
 
@@ -46,8 +68,9 @@ class Service:
         async def respond(request: Any, context: Any) -> bytes:
             self.calls += 1
             if not isinstance(request, bytes):
-                async for _ in request:
-                    pass
+                with self._upload():
+                    async for _ in request:
+                        pass
             return str(context.peer()).encode()
 
         async def stream(request: Any, context: Any) -> AsyncIterator[bytes]:
@@ -74,16 +97,16 @@ def _handlers(service: str, respond: Any, stream: Any) -> grpc.GenericRpcHandler
 
 
 @contextlib.contextmanager
-def serve(source: tenure.TlsSource, *names: str) -> Iterator[Service]:
-    """Serves the service `blocking`."""
+def serve(source: tenure.TlsSource, *names: str, port: int = 0) -> Iterator[Service]:
+    """Serves the service `blocking`. Without names, the server has no interceptor."""
     service = Service()
     server = grpc.server(
         ThreadPoolExecutor(8),
         [service.blocking_handlers()],
-        interceptors=[source.allow(*names)],
+        interceptors=[source.allow(*names)] if names else [],
         options=source.grpc_server_options(),
     )
-    port = server.add_secure_port("127.0.0.1:0", source.grpc_server_credentials())
+    port = server.add_secure_port(f"127.0.0.1:{port}", source.grpc_server_credentials())
     service.target = f"127.0.0.1:{port}"
     server.start()
     try:

@@ -5,17 +5,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import socket
 import ssl
 import threading
 import time
 import unittest
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
 
 import grpc
 from grpc import StatusCode
-from grpc_services import CALL_TYPES, HOLD, Service, serve, serve_async
+from grpc_services import CALL_TYPES, FLOOD, HOLD, Service, serve, serve_async
 from support import TIMEOUT_S, create_ca, create_pki, eventually
 
 import tenure
@@ -45,6 +47,10 @@ def result_of(method: Callable[[], Any]) -> bytes | StatusCode:
 async def results_of(channel: grpc.Channel, service: str) -> set[bytes | StatusCode]:
     methods = [method_of(channel, service, call_type) for call_type in CALL_TYPES]
     return await asyncio.to_thread(lambda: set(map(result_of, methods)))
+
+
+async def read_all(call: Any) -> list[bytes]:
+    return [response async for response in call]
 
 
 class GrpcTlsTest(unittest.IsolatedAsyncioTestCase):
@@ -88,6 +94,7 @@ class GrpcTlsTest(unittest.IsolatedAsyncioTestCase):
         return self.stack.enter_context(grpc.secure_channel(service.target, credentials, options))
 
     async def test_one_channel_lasts_three_lifetimes(self) -> None:
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(16))
         end = time.monotonic() + 3 * SHORT_TTL_S
 
         async def call(service: Service, ttl: int | None, is_async: bool) -> None:
@@ -123,10 +130,111 @@ class GrpcTlsTest(unittest.IsolatedAsyncioTestCase):
             channel = self.channel(self.source(CLIENT, ttl=client_ttl), blocking)
             streams.append(channel.unary_stream("/blocking/unary_stream")(HOLD))
             await asyncio.to_thread(next, streams[-1])
-        await asyncio.gather(*calls)
+        # These checks also wait for expiries, so they share the time.
+        await asyncio.gather(
+            *calls,
+            self.check_that_only_the_server_cancels_calls(),
+            self.check_that_waits_follow_renewals(),
+            self.check_that_ports_share_credentials(),
+            self.check_that_the_age_limit_interrupts_handlers(),
+        )
         self.assertEqual([stream.is_active() for stream in streams], [False, False])
 
-    async def test_calls_end_with_the_clients_certificate(self) -> None:
+    async def expiry_of(self, source: Any) -> None:
+        """Waits until the source's current certificate has expired."""
+        expires_at = source.certificates.current().expire_time.timestamp()
+        while time.time() <= expires_at:
+            await asyncio.sleep(0.05)
+
+    async def check_that_only_the_server_cancels_calls(self) -> None:
+        source: Any = await self.async_source(CLIENT, ttl=SHORT_TTL_S)
+        guarded, _ = (await self.services(CLIENT))[2]
+        plain = self.stack.enter_context(serve(self.source(SERVER)))
+        channels = [source.grpc_channel(service.target, SERVER) for service in (guarded, plain)]
+        for channel in channels:
+            await self.stack.enter_async_context(channel)
+        cancelled = channels[0].unary_stream("/generator/unary_stream")(HOLD, timeout=TIMEOUT_S)
+        surviving = channels[1].unary_stream("/blocking/unary_stream")(HOLD, timeout=TIMEOUT_S)
+        reading = asyncio.create_task(read_all(cancelled))
+        blocking_source = self.source(CLIENT, ttl=SHORT_TTL_S)
+        blocking = self.channel(blocking_source, plain)
+        first = [channels[1]._channel, blocking._channel]
+        upload = blocking.stream_unary("/blocking/stream_unary")
+        uploading = asyncio.create_task(asyncio.to_thread(upload, iter(plain.stopping.wait, True)))
+        self.stack.callback(plain.stopping.set)
+
+        expiry = asyncio.gather(self.expiry_of(source), self.expiry_of(blocking_source))
+        while not expiry.done():
+            channels[0].get_state()
+            await asyncio.sleep(0.01)
+        with self.assertRaises(grpc.aio.AioRpcError) as raised:
+            await reading
+        self.assertEqual(raised.exception.code(), StatusCode.UNAVAILABLE)
+
+        async def use_channels() -> None:
+            await method_of(channels[1], "blocking", "unary_unary")()
+            await asyncio.to_thread(method_of(blocking, "blocking", "unary_unary"))
+
+        await use_channels()
+        plain.stopping.set()
+        self.assertEqual(len(await read_all(surviving)), 1)
+        self.assertEqual(await surviving.code(), StatusCode.OK)
+        self.assertIsInstance(await uploading, bytes)
+        await use_channels()
+        self.assertNotIn(first[0], channels[1]._replaced)
+        self.assertNotIn(first[1], blocking._replaced)
+
+    async def check_that_waits_follow_renewals(self) -> None:
+        # The port rejects connections until the server shares it.
+        reserved = self.stack.enter_context(socket.socket())
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+        reserved.bind(("127.0.0.1", 0))
+        port = reserved.getsockname()[1]
+        target, options = f"127.0.0.1:{port}", [("grpc.max_reconnect_backoff_ms", 200)]
+        sources: list[Any] = [self.source(CLIENT, ttl=SHORT_TTL_S)]
+        sources.append(await self.async_source(CLIENT, ttl=SHORT_TTL_S))
+        blocking, other = (s.grpc_channel(target, SERVER, options=options) for s in sources)
+        future = grpc.channel_ready_future(self.stack.enter_context(blocking))
+        ready = asyncio.create_task((await self.stack.enter_async_context(other)).channel_ready())
+
+        await asyncio.gather(*map(self.expiry_of, sources))
+        self.stack.enter_context(serve(self.source(SERVER), CLIENT, port=port))
+        await asyncio.wait_for(ready, TIMEOUT_S)
+        await asyncio.to_thread(future.result, TIMEOUT_S)
+
+    async def check_that_ports_share_credentials(self) -> None:
+        source, client = self.source(SERVER, ttl=SHORT_TTL_S), self.source(CLIENT)
+        server = grpc.server(ThreadPoolExecutor(1), [Service().blocking_handlers()])
+        credentials = source.grpc_server_credentials()
+        ports = [server.add_secure_port("127.0.0.1:0", credentials) for _ in range(2)]
+        server.start()
+        self.stack.callback(server.stop, None)
+
+        await self.expiry_of(source)
+        for port in ports:
+            with client.grpc_channel(f"127.0.0.1:{port}", SERVER) as channel:
+                await asyncio.to_thread(method_of(channel, "blocking", "unary_unary"))
+
+    async def check_that_the_age_limit_interrupts_handlers(self) -> None:
+        services, client = await self.services(CLIENT, ttl=SHORT_TTL_S), self.source(CLIENT)
+        calls = []
+        for service, kind in services:
+            channel = self.channel(client, service)
+            upload = channel.stream_unary(f"/{kind}/stream_unary")
+            calls.append(upload.future(iter(service.stopping.wait, True), TIMEOUT_S))
+        calls.append(channel.unary_stream("/blocking/unary_stream")(FLOOD, TIMEOUT_S))
+        await asyncio.to_thread(next, calls[-1])
+        await self.assert_interrupted(services, uploads_each=1)
+
+    async def assert_interrupted(self, services: Any, uploads_each: int) -> None:
+        """Checks that each kind of handler saw its uploads fail, and that no flood is blocked."""
+        (blocking, _), (other, _), *_ = services
+        total = uploads_each * len(services)
+        await asyncio.to_thread(eventually, lambda: len(blocking.uploads + other.uploads) == total)
+        self.assertEqual(blocking.uploads + other.uploads, total * [False])
+        await asyncio.to_thread(eventually, lambda: other.floods == 0)
+
+    async def test_calls_are_cancelled_when_the_clients_certificate_expires(self) -> None:
         services = await self.services(CLIENT)
         certificate = self.root.pki.at(self.mount).issue("orders", CLIENT, ttl=SHORT_TTL_S)
         done = threading.Event()
@@ -144,10 +252,15 @@ class GrpcTlsTest(unittest.IsolatedAsyncioTestCase):
             ):
                 streams.append(start(iter(done.wait, True), TIMEOUT_S))
 
+        # The client stops reading, so the handler is blocked when the certificate expires.
+        flood = channel.unary_stream("/blocking/unary_stream")(FLOOD, TIMEOUT_S)
+        await asyncio.to_thread(next, flood)
+
         codes = [await asyncio.to_thread(stream.code) for stream in streams]
         self.assertGreaterEqual(time.time(), certificate.expire_time.timestamp())
         self.assertEqual(codes, 3 * [StatusCode.CANCELLED] + 9 * [StatusCode.UNAVAILABLE])
         await asyncio.to_thread(eventually, lambda: services[1][0].interrupted == 2)
+        await self.assert_interrupted(services, uploads_each=2)
         for channel, (service, kind) in zip(channels, services, strict=True):
             calls = service.calls
             self.assertEqual(await results_of(channel, kind), {StatusCode.UNAUTHENTICATED})
@@ -249,11 +362,43 @@ class GrpcTlsTest(unittest.IsolatedAsyncioTestCase):
             await method_of(other, "blocking", "unary_unary")()
         self.assertEqual(seen, ["blocking", "asyncio"])
 
+    async def test_a_forked_child_does_not_wait_for_its_parents_lock(self) -> None:
+        channel: Any = self.source(CLIENT).grpc_channel("127.0.0.1:1", SERVER)
+        self.stack.enter_context(channel)
+        call = method_of(channel, "blocking", "unary_unary")
+        with ThreadPoolExecutor(1) as child, channel._lock, mock.patch("os.getpid", lambda: -1):
+            self.assertIsInstance(child.submit(call).exception(TIMEOUT_S), tenure.ClosedError)
+
+    async def test_a_blocking_stream_has_a_context_on_an_asyncio_server(self) -> None:
+        finished = threading.Event()
+
+        def echo(requests: Any, context: Any) -> Any:
+            context.add_callback(finished.set)
+            context.send_initial_metadata([("a", "b")])
+            yield from requests
+            context.abort(StatusCode.NOT_FOUND, "no more")
+
+        source: Any = await self.async_source(SERVER)
+        methods: Any = {"echo": grpc.stream_stream_rpc_method_handler(echo)}
+        handlers = [grpc.method_handlers_generic_handler("s", methods)]
+        server = grpc.aio.server(handlers=handlers, interceptors=[source.allow(SERVER)])
+        port = server.add_secure_port("127.0.0.1:0", source.grpc_server_credentials())
+        await server.start()
+        self.stack.push_async_callback(server.stop, None)
+        async with source.grpc_channel(f"127.0.0.1:{port}", SERVER) as channel:
+            call = channel.stream_stream("/s/echo")(iter([b"1", b"2"]), timeout=TIMEOUT_S)
+            self.assertEqual([await call.read(), await call.read()], [b"1", b"2"])
+            self.assertEqual((await call.initial_metadata())["a"], "b")
+            self.assertEqual(await call.code(), StatusCode.NOT_FOUND)
+        await asyncio.to_thread(eventually, finished.is_set)
+
     async def test_invalid_input_is_rejected(self) -> None:
         source = self.source(SERVER)
         invalid: list[Any] = [(), ("",), (CLIENT, None), ([CLIENT],)]
         for names in invalid:
             self.assertRaisesRegex(tenure.ConfigError, "names", source.allow, *names)
+        for name in ("*.svc.internal", "spiffe://example.com/*"):
+            self.assertRaisesRegex(tenure.ConfigError, "patterns", source.allow, "*", name)
         for name in ("", "spiffe://example.com/stock"):
             self.assertRaisesRegex(tenure.ConfigError, "DNS", source.grpc_channel, "a:1", name)
         with self.assertRaisesRegex(tenure.ConfigError, "conflicts"):

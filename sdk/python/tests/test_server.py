@@ -57,6 +57,7 @@ class ServerTest(unittest.TestCase):
         """Runs code from the documentation against the test's own servers."""
         local = f'"{os.environ["PGHOST"]}", "postgres", {os.environ["PGPORT"]}'
         code = code.replace('"db.example.com", "shop", 5432', local)
+        code = code.replace('"[::]:8443"', '"127.0.0.1:0"')
         self.assertNotIn("example.com", code)
         # A stall must not exceed the example's time limits either.
         code = "import support\n" + code.replace(

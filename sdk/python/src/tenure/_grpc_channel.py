@@ -1,20 +1,24 @@
 """gRPC channels that follow a TLS source.
 
 grpcio cannot change a channel's credentials, so the first call after a change creates a new inner
-channel. The previous one finishes its calls, and is closed once its certificate has expired.
+channel. A later call closes the previous one, once its certificate has expired and its calls have
+finished. Closing must never cancel a call: asyncio would raise `CancelledError` in the caller.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 import threading
 import time
+import weakref
 from collections.abc import Callable, Sequence
+from concurrent.futures import Future
 from typing import Any, Generic, TypeVar
 
 import grpc
 
-from ._errors import ClosedError, ConfigError
+from ._errors import ClosedError, ConfigError, TenureError
 from ._grpc_credentials import Identity
 
 C = TypeVar("C", grpc.Channel, grpc.aio.Channel)
@@ -26,6 +30,9 @@ ClientInterceptor = (
     | grpc.StreamStreamClientInterceptor
 )
 Subscriber = Callable[[grpc.ChannelConnectivity], None]
+
+# How often a wait for a channel's state looks for a new certificate or state.
+_POLL_S = 0.05
 
 
 def channel_options(server_name: str, options: Options) -> Options:
@@ -44,17 +51,26 @@ def channel_options(server_name: str, options: Options) -> Options:
 class _MultiCallable:
     """A method of a stub, which looks up the inner channel for each call."""
 
-    def __init__(self, resolve: Callable[[], Any]) -> None:
-        self._resolve = resolve
+    def __init__(self, channel: _Renewing[Any], bind: Callable[[Any], Any]) -> None:
+        self._channel = channel
+        self._bind = bind
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        return self._resolve()(*args, **kwargs)
+        return self._channel._call(lambda inner: self._bind(inner)(*args, **kwargs))
 
     def with_call(self, *args: Any, **kwargs: Any) -> Any:
-        return self._resolve().with_call(*args, **kwargs)
+        return self._channel._call(lambda inner: self._bind(inner).with_call(*args, **kwargs))
 
     def future(self, *args: Any, **kwargs: Any) -> Any:
-        return self._resolve().future(*args, **kwargs)
+        return self._channel._call(lambda inner: self._bind(inner).future(*args, **kwargs))
+
+
+def _is_done(call: Any) -> bool:
+    try:
+        return bool(call.done())
+    except Exception:
+        # An asyncio call raises the exception of its failed interceptor.
+        return True
 
 
 class _Renewing(Generic[C]):
@@ -65,25 +81,46 @@ class _Renewing(Generic[C]):
     ) -> None:
         self._current = current
         self._connect: Callable[[grpc.ChannelCredentials], C] = connect
-        # Guards the attributes below.
-        self._lock = threading.RLock()
+        self._locks: dict[int, threading.RLock] = {}
+        # `_lock` guards the attributes below.
         self._identity = current()
         self._channel: C = connect(self._identity.channel_credentials())
         # The replaced channels, with the Unix times at which their certificates expire.
         self._replaced: dict[Any, float] = {}
+        # Each call's inner channel. The keys are weak, because gRPC cancels an abandoned call.
+        self._calls: weakref.WeakKeyDictionary[Any, C] = weakref.WeakKeyDictionary()
         self._is_closed = False
 
+    @property
+    def _lock(self) -> threading.RLock:
+        """The lock of this process. In a forked child, the parent's may be held forever."""
+        return self._locks.setdefault(os.getpid(), threading.RLock())
+
     def unary_unary(self, *args: Any, **kwargs: Any) -> Any:
-        return _MultiCallable(lambda: self._inner().unary_unary(*args, **kwargs))
+        return _MultiCallable(self, lambda inner: inner.unary_unary(*args, **kwargs))
 
     def unary_stream(self, *args: Any, **kwargs: Any) -> Any:
-        return _MultiCallable(lambda: self._inner().unary_stream(*args, **kwargs))
+        return _MultiCallable(self, lambda inner: inner.unary_stream(*args, **kwargs))
 
     def stream_unary(self, *args: Any, **kwargs: Any) -> Any:
-        return _MultiCallable(lambda: self._inner().stream_unary(*args, **kwargs))
+        return _MultiCallable(self, lambda inner: inner.stream_unary(*args, **kwargs))
 
     def stream_stream(self, *args: Any, **kwargs: Any) -> Any:
-        return _MultiCallable(lambda: self._inner().stream_stream(*args, **kwargs))
+        return _MultiCallable(self, lambda inner: inner.stream_stream(*args, **kwargs))
+
+    def _call(self, start: Callable[[C], Any]) -> Any:
+        # Represents the call until `start` returns, which takes the whole of a blocking call.
+        starting: Future[None] = Future()
+        with self._lock:
+            self._calls[starting] = channel = self._inner()
+        try:
+            result = start(channel)
+            if isinstance(result, grpc.Future | grpc.aio.Call):
+                with self._lock:
+                    self._calls[result] = channel
+            return result
+        finally:
+            starting.cancel()
 
     def _inner(self) -> C:
         with self._lock:
@@ -92,10 +129,13 @@ class _Renewing(Generic[C]):
             if (identity := self._current()) != self._identity:
                 self._replace(identity)
             for channel, expires_at in list(self._replaced.items()):
-                if time.time() >= expires_at:
+                if time.time() >= expires_at and self._is_idle(channel):
                     del self._replaced[channel]
                     self._discard(channel)
             return self._channel
+
+    def _is_idle(self, channel: C) -> bool:
+        return all(_is_done(call) for call, inner in self._calls.items() if inner is channel)
 
     def _replace(self, identity: Identity) -> None:
         channel = self._connect(identity.channel_credentials())
@@ -115,25 +155,42 @@ class _Renewing(Generic[C]):
 class Channel(_Renewing[grpc.Channel], grpc.Channel):
     def __init__(self, current: Callable[[], Identity], target: str, options: Options) -> None:
         super().__init__(current, lambda secured: grpc.secure_channel(target, secured, options))
-        self._subscribers: list[Subscriber] = []
+        # Each subscriber, with its `try_to_connect`.
+        self._subscribers: dict[Subscriber, bool] = {}
+        self._is_polling = False
 
     def subscribe(self, callback: Subscriber, try_to_connect: bool = False) -> None:
         with self._lock:
+            self.unsubscribe(callback)
             self._inner().subscribe(callback, try_to_connect)
-            self._subscribers.append(callback)
+            self._subscribers[callback] = bool(try_to_connect)
+            if not self._is_polling:
+                threading.Thread(target=self._poll, name="tenure-channel-poll", daemon=True).start()
+                self._is_polling = True
 
     def unsubscribe(self, callback: Subscriber) -> None:
         with self._lock:
-            if callback in self._subscribers:
-                self._subscribers.remove(callback)
+            if self._subscribers.pop(callback, None) is not None:
                 self._channel.unsubscribe(callback)
+
+    def _poll(self) -> None:
+        """Follows the source while there are subscribers, which may wait without making a call."""
+        is_polling = True
+        while is_polling:
+            time.sleep(_POLL_S)
+            with self._lock:
+                try:
+                    self._inner()
+                except TenureError as error:
+                    is_polling = not isinstance(error, ClosedError)
+                self._is_polling = is_polling = is_polling and bool(self._subscribers)
 
     def _replace(self, identity: Identity) -> None:
         previous = self._channel
         super()._replace(identity)
-        for callback in self._subscribers:
+        for callback, try_to_connect in list(self._subscribers.items()):
             previous.unsubscribe(callback)
-            self._channel.subscribe(callback)
+            self._channel.subscribe(callback, try_to_connect)
 
     def _discard(self, channel: grpc.Channel) -> None:
         # Closing waits for the callbacks of the channel's calls, which may start calls themselves.
@@ -169,11 +226,13 @@ class AsyncChannel(_Renewing[grpc.aio.Channel], grpc.aio.Channel):
         return self._inner().get_state(try_to_connect)
 
     async def wait_for_state_change(self, last_observed_state: grpc.ChannelConnectivity) -> None:
-        await self._inner().wait_for_state_change(last_observed_state)
+        # An inner channel's own wait would miss its replacement.
+        while self.get_state() == last_observed_state:
+            await asyncio.sleep(_POLL_S)
 
     async def channel_ready(self) -> None:
-        while (state := self.get_state(try_to_connect=True)) != grpc.ChannelConnectivity.READY:
-            await self.wait_for_state_change(state)
+        while self.get_state(try_to_connect=True) != grpc.ChannelConnectivity.READY:
+            await asyncio.sleep(_POLL_S)
 
     def _discard(self, channel: grpc.aio.Channel) -> None:
         closing = asyncio.ensure_future(channel.close(None))

@@ -6,9 +6,10 @@ would keep its previous ones.
 
 from __future__ import annotations
 
+import functools
 import logging
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import grpc
 
@@ -44,23 +45,20 @@ class Identity(NamedTuple):
 
 def server_credentials(current: Callable[[], Identity]) -> grpc.ServerCredentials:
     """Returns credentials that call `current` before each handshake."""
-    served = current()
+    first = current()
+    configuration = functools.lru_cache(maxsize=1)(Identity.server_configuration)
 
-    def fetch() -> Any:
-        """Returns a new configuration, or `None` for no change."""
-        nonlocal served
+    def fetch() -> grpc.ServerCertificateConfiguration:
+        # Each port has its own configuration, and gRPC does not identify the port. So this can
+        # never return `None` for no change.
         try:
-            identity = current()
+            return configuration(current())
         except TenureError as error:
             # After an exception, gRPC would complete the handshake with the previous CAs.
             log.warning("rejected a TLS handshake: %s", error)
-            identity = Identity(served.certificate, ())
-        if identity == served:
-            return None
-        served = identity
-        return identity.server_configuration()
+            return configuration(Identity(first.certificate, ()))
 
-    return grpc.dynamic_ssl_server_credentials(served.server_configuration(), fetch, True)
+    return grpc.dynamic_ssl_server_credentials(configuration(first), fetch, True)
 
 
 def server_options(lifetime_s: float) -> list[tuple[str, int]]:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import functools
 import inspect
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from concurrent import futures
 from typing import Any
 
 import grpc
@@ -15,6 +17,8 @@ import grpc
 from ._grpc_peers import PeerCheck, Rejection
 
 Behavior = Callable[..., Any]
+
+_CANCELLED = "the call was cancelled"
 
 # The attribute and the constructor of a handler, by whether its requests and responses stream.
 _CALL_TYPES: dict[tuple[bool, bool], tuple[str, Callable[..., Any]]] = {
@@ -25,13 +29,90 @@ _CALL_TYPES: dict[tuple[bool, bool], tuple[str, Callable[..., Any]]] = {
 }
 
 
-def _wrap(handler: Any, guard: Callable[[Behavior], Behavior]) -> Any:
+def _wrap(handler: Any, guard: Callable[[Behavior, Any], Behavior]) -> Any:
     """Returns a handler of the same call type, or `None` for an unknown method."""
     if handler is None:
         return None
     name, create = _CALL_TYPES[bool(handler.request_streaming), bool(handler.response_streaming)]
-    behavior = guard(getattr(handler, name))
+    behavior = guard(getattr(handler, name), handler)
     return create(behavior, handler.request_deserializer, handler.response_serializer)
+
+
+def _complete(requests: Iterator[Any], is_cancelled: Callable[[], bool]) -> Iterator[Any]:
+    """Yields the requests, and raises `RpcError` if they were cut off.
+
+    grpcio reports the end of a cancelled call's requests just before the cancellation. One more
+    read lets it report that too.
+    """
+    yield from requests
+    next(requests, None)
+    if is_cancelled():
+        raise grpc.RpcError(_CANCELLED)
+
+
+async def _complete_async(requests: AsyncIterator[Any], context: Any) -> AsyncIterator[Any]:
+    """Like `_complete`. A cancellation interrupts the last read."""
+    async for request in requests:
+        yield request
+    await context.read()
+
+
+class _BlockingCall:
+    """Runs a blocking streaming handler of an asyncio server in a thread, and is its context.
+
+    grpcio's own adapter blocks a pool thread forever if a call is cancelled between two responses,
+    and hides a cancellation from the request iterator.
+    """
+
+    def __init__(self, context: Any) -> None:
+        self._context = context
+        self._loop = asyncio.get_running_loop()
+        self._finished: futures.Future[None] = futures.Future()
+
+    def __getattr__(self, name: str) -> Any:
+        method = getattr(self._context, name)
+        if name in ("abort", "abort_with_status", "send_initial_metadata"):
+            return lambda *args, **kwargs: self._wait(method(*args, **kwargs))
+        return method
+
+    def add_callback(self, callback: Callable[[], object]) -> None:
+        self._context.add_done_callback(lambda _: callback())
+
+    async def run(self, behavior: Behavior, handler: Any, request: Any) -> Any:
+        def respond() -> Any:
+            result = behavior(self._read(request) if handler.request_streaming else request, self)
+            if not handler.response_streaming:
+                return result
+            try:
+                for response in result:
+                    self._wait(self._context.write(response))
+            finally:
+                if inspect.isgenerator(result):
+                    result.close()
+            return None
+
+        thread = futures.ThreadPoolExecutor(1, "tenure-stream")
+        try:
+            return await self._loop.run_in_executor(thread, contextvars.copy_context().run, respond)
+        finally:
+            self._finished.set_result(None)
+            thread.shutdown(wait=False)
+
+    def _read(self, requests: AsyncIterator[Any]) -> Iterator[Any]:
+        eof = object()
+
+        async def read() -> Any:
+            return await anext(requests, eof)
+
+        return _complete(iter(lambda: self._wait(read()), eof), self._finished.done)
+
+    def _wait(self, coroutine: Any) -> Any:
+        step = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
+        # A write never completes while the client does not read.
+        futures.wait([step, self._finished], return_when=futures.FIRST_COMPLETED)
+        if step.cancel():
+            raise grpc.RpcError(_CANCELLED)
+        return step.result()
 
 
 class Interceptor(grpc.ServerInterceptor):
@@ -43,20 +124,26 @@ class Interceptor(grpc.ServerInterceptor):
     ) -> Any:
         return _wrap(continuation(handler_call_details), self._guard)
 
-    def _guard(self, behavior: Behavior) -> Behavior:
+    def _guard(self, behavior: Behavior, handler: Any) -> Behavior:
         # gRPC's health service marks its `Watch` with an attribute, and gets a third argument.
         @functools.wraps(behavior)
         def guarded(request: Any, context: Any, *more: Any) -> Any:
-            def end(_: Rejection) -> None:
+            is_expired = False
+
+            def cancel(_: Rejection) -> None:
+                nonlocal is_expired
+                is_expired = True
                 # Only the handler's thread can send a status.
                 context.cancel()
 
             try:
-                self._check.admit(context.auth_context(), end)
+                self._check.admit(context.auth_context(), cancel)
             except Rejection as rejection:
                 context.abort(rejection.code, rejection.details)
-            if not context.add_callback(lambda: self._check.release(end)):
-                self._check.release(end)
+            if not context.add_callback(lambda: self._check.release(cancel)):
+                self._check.release(cancel)
+            if handler.request_streaming:
+                request = _complete(request, lambda: is_expired)
             return behavior(request, context, *more)
 
         return guarded
@@ -71,35 +158,39 @@ class AsyncInterceptor(grpc.aio.ServerInterceptor):
         continuation: Callable[[Any], Awaitable[Any]],
         handler_call_details: grpc.HandlerCallDetails,
     ) -> Any:
-        handler = await continuation(handler_call_details)
-        return _wrap(handler, lambda behavior: self._guard(behavior, handler.response_streaming))
+        return _wrap(await continuation(handler_call_details), self._guard)
 
-    def _guard(self, behavior: Behavior, streams_responses: bool) -> Behavior:
-        """Returns the same kind of function, from which gRPC decides how to run it."""
+    def _guard(self, behavior: Behavior, handler: Any) -> Behavior:
+        """Returns a function of the kind that gRPC needs to run it correctly."""
+
+        def checked(request: Any, context: Any) -> Any:
+            return _complete_async(request, context) if handler.request_streaming else request
 
         async def coroutine(request: Any, context: Any) -> Any:
             async with self._admitted(context):
-                return await behavior(request, context)
+                return await behavior(checked(request, context), context)
 
         async def async_generator(request: Any, context: Any) -> AsyncIterator[Any]:
-            responses = behavior(request, context)
+            responses = behavior(checked(request, context), context)
             async with self._admitted(context), contextlib.aclosing(responses):
                 async for response in responses:
                     yield response
+
+        async def blocking_stream(request: Any, context: Any) -> Any:
+            async with self._admitted(context):
+                call = _BlockingCall(context)
+                return await call.run(behavior, handler, checked(request, context))
 
         def function(request: Any, context: Any) -> Any:
             with self._admitted_in_thread(context):
                 return behavior(request, context)
 
-        def generator(request: Any, context: Any) -> Iterator[Any]:
-            with self._admitted_in_thread(context):
-                yield from behavior(request, context)
-
         if inspect.iscoroutinefunction(behavior):
             return coroutine
         if inspect.isasyncgenfunction(behavior):
             return async_generator
-        return generator if streams_responses else function
+        is_stream = handler.request_streaming or handler.response_streaming
+        return blocking_stream if is_stream else function
 
     @contextlib.asynccontextmanager
     async def _admitted(self, context: Any) -> AsyncIterator[None]:
@@ -112,18 +203,18 @@ class AsyncInterceptor(grpc.aio.ServerInterceptor):
             with contextlib.suppress(grpc.aio.BaseError):
                 await context.abort(rejection.code, rejection.details)
 
-        def end(rejection: Rejection) -> None:
+        def cancel(rejection: Rejection) -> None:
             asyncio.run_coroutine_threadsafe(abort(rejection), task.get_loop())
 
         try:
-            self._check.admit(context.auth_context(), end)
+            self._check.admit(context.auth_context(), cancel)
         except Rejection as rejection:
             await context.abort(rejection.code, rejection.details)
             raise
         try:
             yield
         finally:
-            self._check.release(end)
+            self._check.release(cancel)
 
     @contextlib.contextmanager
     def _admitted_in_thread(self, context: Any) -> Iterator[None]:
@@ -131,11 +222,11 @@ class AsyncInterceptor(grpc.aio.ServerInterceptor):
             with contextlib.suppress(grpc.aio.BaseError):
                 context.abort(rejection.code, rejection.details)
 
-        def end(rejection: Rejection) -> None:
+        def cancel(rejection: Rejection) -> None:
             threading.Thread(target=abort, args=[rejection], daemon=True).start()
 
         try:
-            self._check.admit(context.auth_context(), end)
+            self._check.admit(context.auth_context(), cancel)
         except Rejection as rejection:
             # In a thread, `abort` does not raise in every version of grpcio.
             context.abort(rejection.code, rejection.details)
@@ -143,4 +234,4 @@ class AsyncInterceptor(grpc.aio.ServerInterceptor):
         try:
             yield
         finally:
-            self._check.release(end)
+            self._check.release(cancel)

@@ -1,4 +1,4 @@
-"""Decides which peers may call a gRPC server, and ends the calls that outlive a certificate.
+"""Decides which peers may call a gRPC server, and cancels calls that outlive a certificate.
 
 A connection keeps the certificate of its handshake, so a call must never rely on an earlier check.
 """
@@ -31,8 +31,8 @@ class Rejection(Exception):
         self.details = details
 
 
-# Ends a call. It runs in another thread, and must not block.
-EndCall = Callable[[Rejection], object]
+# Cancels a call. It runs in another thread, and must not block.
+CancelCall = Callable[[Rejection], object]
 
 
 class PeerCheck:
@@ -44,24 +44,30 @@ class PeerCheck:
                 "allow needs the clients' names as non-empty strings, one in each argument, or "
                 f"{ANY_NAME!r} to admit every certificate from the mount"
             )
+        for name in names:
+            if ANY_NAME in name and name != ANY_NAME:
+                raise ConfigError(
+                    f"invalid client name {name!r}: patterns are not supported; list each name, or "
+                    f"use {ANY_NAME!r} to admit every certificate from the mount"
+                )
         self._current = current
         self._names = names
         # Guards the attributes below. All times are Unix times.
         self._lock = threading.Lock()
-        self._deadlines: dict[EndCall, float] = {}
+        self._deadlines: dict[CancelCall, float] = {}
         self._timer: threading.Timer | None = None
         self._timer_at = math.inf
 
-    def admit(self, auth_context: Mapping[str, Iterable[bytes]], end: EndCall) -> None:
-        """Raises `Rejection`, or calls `end` when a certificate expires before `release`."""
+    def admit(self, auth_context: Mapping[str, Iterable[bytes]], cancel: CancelCall) -> None:
+        """Raises `Rejection`, or calls `cancel` when a certificate expires before `release`."""
         deadline = self._check(next(iter(auth_context.get("x509_pem_cert", ())), b""))
         with self._lock:
-            self._deadlines[end] = deadline
+            self._deadlines[cancel] = deadline
             self._wake_by(deadline)
 
-    def release(self, end: EndCall) -> None:
+    def release(self, cancel: CancelCall) -> None:
         with self._lock:
-            self._deadlines.pop(end, None)
+            self._deadlines.pop(cancel, None)
 
     def _check(self, pem: bytes) -> float:
         """Returns the time until which a call may run."""
@@ -88,19 +94,20 @@ class PeerCheck:
         if self._timer is not None:
             self._timer.cancel()
         self._timer_at = min(deadline, time.time() + _TIMER_MAX_S)
-        self._timer = threading.Timer(self._timer_at - time.time(), self._end_expired_calls)
+        self._timer = threading.Timer(self._timer_at - time.time(), self._cancel_expired_calls)
         self._timer.name, self._timer.daemon = "tenure-call-expiry", True
         self._timer.start()
 
-    def _end_expired_calls(self) -> None:
+    def _cancel_expired_calls(self) -> None:
         with self._lock:
             now = time.time()
-            expired = [end for end, deadline in self._deadlines.items() if deadline <= now]
-            for end in expired:
-                del self._deadlines[end]
+            expired = [cancel for cancel, at in self._deadlines.items() if at <= now]
+            for cancel in expired:
+                del self._deadlines[cancel]
             self._timer_at = math.inf
             self._wake_by(min(self._deadlines.values(), default=math.inf))
 
-        for end in expired:
-            with best_effort("end a call"):
-                end(Rejection(StatusCode.UNAVAILABLE, "the connection's certificate has expired"))
+        for cancel in expired:
+            with best_effort("cancel a call"):
+                details = "the connection's certificate has expired"
+                cancel(Rejection(StatusCode.UNAVAILABLE, details))

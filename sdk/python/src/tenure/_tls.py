@@ -151,8 +151,9 @@ class TlsSource(TlsContexts):
     def allow(self, *names: str) -> grpc.ServerInterceptor:
         """Returns a server interceptor that checks the client's name and expiry at each call.
 
-        A name is a DNS name, an IP address or a URI. `"*"` admits every certificate from the mount.
-        A call is cancelled when its client's certificate expires. List this interceptor first.
+        A name is a DNS name, an IP address or a URI, and not a pattern. `"*"` admits every
+        certificate from the mount. A call is cancelled when its client's certificate expires. List
+        this interceptor first.
         """
         return Interceptor(PeerCheck(self._identity, names))
 
@@ -168,7 +169,8 @@ class TlsSource(TlsContexts):
 
         The server's certificate must have `server_name` as a DNS name or IP address. `target` and
         `options` are those of `grpc.secure_channel`. Without a valid certificate, a call raises
-        the error of `Handle.current`, and is not sent.
+        the error of `Handle.current`, and is not sent. The channel verifies the server only in the
+        handshake, and relies on the server to cancel calls when a certificate expires.
         """
         channel = Channel(self._identity, target, channel_options(server_name, options))
         return grpc.intercept_channel(channel, *interceptors)
