@@ -10,7 +10,8 @@
  *                          and makes nothing durable. It injects the bug that a lost-write
  *                          test must find.
  *   LOSTWRITE_SYNC_US      every sync waits so many microseconds first (a slow disk)
- *   LOSTWRITE_WAL_SYNC_US  a sync of a file named *.log waits so many microseconds more
+ *   LOSTWRITE_SLOW_FILES   a sync of a file whose path matches this pattern, such as *.log,
+ *   LOSTWRITE_SLOW_US      waits so many microseconds more
  *   LOSTWRITE_REAL_SYNC    when set, the real sync is done too (not needed: a killed
  *                          process leaves its page cache behind)
  *
@@ -35,6 +36,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <limits.h>
 #include <pthread.h>
 #include <stdarg.h>
@@ -79,10 +81,10 @@ typedef struct renamed {
     struct renamed *next;
 } renamed_t;
 
-static char root[PATH_MAX], mirror[PATH_MAX], ignore_sync[PATH_MAX];
+static char root[PATH_MAX], mirror[PATH_MAX], ignore_sync[PATH_MAX], slow_files[PATH_MAX];
 static size_t root_len, mirror_len;
 static bool enabled, real_sync;
-static long sync_us, wal_sync_us;
+static long sync_us, slow_us;
 static _Atomic(inode_t *) by_fd[FDS_MAX];
 static inode_t *buckets[BUCKETS];
 static uint64_t next_id = 1;
@@ -163,9 +165,12 @@ static void init(void) {
     value = getenv("LOSTWRITE_SYNC_US");
     if (value)
         sync_us = atol(value);
-    value = getenv("LOSTWRITE_WAL_SYNC_US");
+    value = getenv("LOSTWRITE_SLOW_FILES");
     if (value)
-        wal_sync_us = atol(value);
+        snprintf(slow_files, sizeof slow_files, "%s", value);
+    value = getenv("LOSTWRITE_SLOW_US");
+    if (value)
+        slow_us = atol(value);
     real_sync = getenv("LOSTWRITE_REAL_SYNC") != NULL;
     char store[PATH_MAX + 32];
     mkdir(mirror, 0700);
@@ -609,8 +614,8 @@ static int sync_fd(int fd, int (*real)(int)) {
     /* A slow disk: the process may die while it waits, before anything is durable. */
     if (sync_us > 0)
         usleep((useconds_t)sync_us);
-    if (wal_sync_us > 0 && fd_path(fd, path) && strlen(path) > 4 && !strcmp(path + strlen(path) - 4, ".log"))
-        usleep((useconds_t)wal_sync_us);
+    if (slow_us > 0 && fd_path(fd, path) && !fnmatch(slow_files, path, 0))
+        usleep((useconds_t)slow_us);
     bool linked = fd_path(fd, path) && relative(AT_FDCWD, path, rel);
     if (linked && strlen(rel) > 10 && !strcmp(rel + strlen(rel) - 10, " (deleted)"))
         linked = false;

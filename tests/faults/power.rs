@@ -38,7 +38,7 @@ fn ignore_syncs(cluster: &mut Cluster, paths: &[&str]) {
 /// together, a marker that is ahead of the log goes unnoticed.
 fn set_slow_log(cluster: &mut Cluster, is_slow: bool) {
     if let Some(disk) = &mut cluster.options.disk {
-        disk.wal_sync_us = if is_slow { 8_000 } else { 0 };
+        disk.slow_files = is_slow.then(|| ("*.log".to_owned(), 8_000));
     }
 }
 
@@ -282,6 +282,31 @@ fn an_idle_node_syncs_its_log_behind_the_tails() {
 #[ignore = "system: elections"]
 fn later_writes_do_not_postpone_the_sync_of_the_log() {
     run_loss_of_both_tails_records("later_writes_do_not_postpone_the_sync", true);
+}
+
+#[test]
+#[ignore = "system: elections"]
+fn a_write_waits_for_the_slower_tail() {
+    const VALUE: &str = "in-both-tails";
+
+    let scenario = Scenario::new("a_write_waits_for_the_slower_tail");
+    let [fast, slow] = tail::FILES;
+    let mut options = options(1);
+    options.disk.as_mut().unwrap().slow_files = Some((format!("*/{slow}"), 200_000));
+    let mut cluster = Cluster::start(&scenario, options);
+
+    let node = &cluster.nodes[0];
+    node.call("entries 3").unwrap();
+    node.call(&format!("put key {VALUE}")).unwrap();
+    cluster.cut_power(None);
+
+    let node = &cluster.nodes[0];
+    for dir in [&node.data, &node.mirror] {
+        fs::remove_file(dir.join(fast)).unwrap();
+    }
+
+    cluster.restart(0);
+    check_value(&cluster, VALUE);
 }
 
 fn check_value(cluster: &Cluster, value: &str) {

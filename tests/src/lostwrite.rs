@@ -22,8 +22,8 @@ pub const MARKER: &str = "marker";
 pub struct Disk {
     /// Delay before each sync makes data durable, in microseconds.
     pub sync_us: u64,
-    /// Additional delay for RocksDB's write-ahead files.
-    pub wal_sync_us: u64,
+    /// A pattern of paths, such as `*.log`, and the additional delay of their syncs.
+    pub slow_files: Option<(String, u64)>,
     /// Syncs are ignored for paths that contain any of these strings. Tests use this to inject a
     /// durability bug.
     pub ignore_sync: Vec<String>,
@@ -49,8 +49,9 @@ pub fn preload(command: &mut Command, root: &Path, mirror: &Path, disk: &Disk) {
     if disk.sync_us > 0 {
         command.env("LOSTWRITE_SYNC_US", disk.sync_us.to_string());
     }
-    if disk.wal_sync_us > 0 {
-        command.env("LOSTWRITE_WAL_SYNC_US", disk.wal_sync_us.to_string());
+    if let Some((pattern, delay_us)) = &disk.slow_files {
+        command.env("LOSTWRITE_SLOW_FILES", pattern);
+        command.env("LOSTWRITE_SLOW_US", delay_us.to_string());
     }
     if !disk.ignore_sync.is_empty() {
         command.env("LOSTWRITE_IGNORE_SYNC", disk.ignore_sync.join(","));

@@ -2,6 +2,7 @@
 //! repairs it. Faults overlap, so a majority is often unavailable.
 
 mod kind;
+mod outage;
 
 use std::{cell::RefCell, collections::BTreeSet, pin::pin, rc::Rc, time::Duration};
 
@@ -10,11 +11,14 @@ use tenure_proto::{Rpc, v1};
 use tokio::time::sleep;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub use self::kind::Fault;
-use self::kind::Part;
+pub use self::{kind::Fault, outage::terminate};
+use self::{
+    kind::Part,
+    outage::{crash, wait_for_exit, while_down},
+};
 use crate::{
     client::Client,
-    machine::{Disk, Power, Scheduling},
+    machine::{Disk, Scheduling},
     operator,
     simulation::Action,
     workloads,
@@ -353,71 +357,6 @@ fn slow_disk() -> Disk {
 
 fn reversed(links: &[(usize, usize)]) -> Vec<(usize, usize)> {
     links.iter().map(|&(from, to)| (to, from)).collect()
-}
-
-/// Sends SIGTERM to a node, and gives it three seconds to exit.
-pub async fn terminate(node: usize) {
-    world().request(Action::Terminate(node));
-    wait_for_exit(node).await;
-}
-
-async fn wait_for_exit(node: usize) {
-    for _ in (0..150).take_while(|_| world().machines[node].is_up.get()) {
-        sleep(SETTLE_TIME).await;
-    }
-}
-
-/// Like [`while_down`], but in a run with faults, the power may fail again during the next starts.
-async fn crash(nodes: &[usize], stop: fn(usize) -> Action, wait: impl Future<Output = ()>) {
-    let world = world();
-    let may_repeat = || !world.plan.faults.is_empty() && !world.is_repairing.get();
-
-    while_down(nodes, stop, async {
-        wait.await;
-        while may_repeat() && random().chance(40) {
-            interrupt_start(nodes).await;
-        }
-    })
-    .await;
-}
-
-/// Starts nodes, and cuts their power during one of the first fsyncs of their logs. Those make the
-/// replay of the tails durable, zero the tails, and raise the marker.
-async fn interrupt_start(nodes: &[usize]) {
-    let world = world();
-
-    for node in nodes {
-        // The second one is the marker's, which completes the replay.
-        let power = Power::FailsAfter(random().pick(&[0, 1, 1, 1, 2, 3, 4, 5, 6]));
-        world.machines[*node].power.set(power);
-        world.request(Action::Start(*node));
-    }
-    sleep(SETTLE_TIME).await;
-
-    // A node may have fewer fsyncs, or a slow disk.
-    let is_any_up = || nodes.iter().any(|node| world.machines[*node].is_up.get());
-    for _ in (0..25).take_while(|_| is_any_up()) {
-        sleep(SETTLE_TIME).await;
-    }
-
-    for node in nodes {
-        world.request(Action::PowerOff(*node));
-    }
-    sleep(SETTLE_TIME).await;
-}
-
-async fn while_down(nodes: &[usize], stop: fn(usize) -> Action, wait: impl Future<Output = ()>) {
-    let machines = &world().machines;
-    for node in nodes {
-        world().request(stop(*node));
-        machines[*node].has_restarted.set(true);
-    }
-    let restarted = machines.iter().filter(|one| one.has_restarted.get());
-    model().lifetimes.has_majority_restarted = restarted.count() > world().plan.voters() / 2;
-    sleep(SETTLE_TIME).await;
-    wait.await;
-    (nodes.iter()).for_each(|node| world().request(Action::Start(*node)));
-    sleep(SETTLE_TIME).await;
 }
 
 /// Stops a node's process. Its peers' retransmissions often back off meanwhile, so that it resumes

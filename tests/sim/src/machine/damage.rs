@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tenure_raft::log::tail;
+use tenure_raft::log::{marker::Marker, tail};
 
 use super::files::{self, SECTOR_BYTES};
 use crate::world::{random, world};
@@ -32,9 +32,8 @@ pub fn maybe_damage_file(before: &Path, data: &Path) -> io::Result<Option<Damage
         return Ok(None);
     }
 
-    // Few power losses interrupt a checkpoint at this point, so most of those are used.
     if let Some((path, unmarked)) = find_unmarked_records(before, data)?
-        && random().chance(75)
+        && random().chance(50)
     {
         files::change_durably(&path, |file| flip_bit(file, unmarked))?;
         record("write-ahead file damaged");
@@ -55,14 +54,19 @@ fn record(fault: &str) {
     world().count("fault", fault);
 }
 
-/// Returns the bytes that a checkpoint has synced in the log, if the power loss has undone its write
-/// to the marker.
+/// Returns the bytes of the log's last fsync, if the marker does not depend on them. That fsync was
+/// behind the tails, or the power loss has undone its checkpoint's write to the marker.
 fn find_unmarked_records(before: &Path, data: &Path) -> io::Result<Option<(PathBuf, Range<u64>)>> {
     let marker = files::changes(&before.join(MARKER))?;
-    let [write] = marker.unsynced.as_slice() else {
-        return Ok(None);
+    let is_marker_behind = match marker.unsynced.as_slice() {
+        [] => {
+            let tail_mark = tail::read_mark(data, tail::FILES[0]).map_err(io::Error::other)?;
+            tail_mark != Marker::read(&data.join(MARKER)).map_err(io::Error::other)?
+        }
+        [write] => fs::read(data.join(MARKER))?[write.offset as usize..].starts_with(&write.bytes),
+        _ => false,
     };
-    if !fs::read(data.join(MARKER))?[write.offset as usize..].starts_with(&write.bytes) {
+    if !is_marker_behind {
         return Ok(None);
     }
 
