@@ -190,7 +190,7 @@ pub(super) async fn from_files(
 }
 
 /// Returns whether a certificate names the key of the CA in a response of `issuer/ID/json`, or
-/// `None` if either lacks its key identifier.
+/// `None` if it names no key.
 pub(super) fn is_issued_by(certificate: &Value, issuer: &Value) -> Option<bool> {
     let mut blocks = Blocks::default();
     blocks.add(lookup(certificate, &["Cert"]).to_string().as_bytes());
@@ -200,11 +200,14 @@ pub(super) fn is_issued_by(certificate: &Value, issuer: &Value) -> Option<bool> 
             .as_bytes(),
     );
 
-    let (leaf, ca) = (blocks.leaves.first()?, blocks.cas.first()?);
+    let leaf = blocks.leaves.first()?;
     let (_, authority) = leaf.fields.get::<AuthorityKeyIdentifier>().ok()??;
-    let (_, key) = ca.fields.get::<SubjectKeyIdentifier>().ok()??;
+    let named = authority.key_identifier?;
 
-    Some(authority.key_identifier? == key.0)
+    // A CA without an identifier has issued no certificate that names one.
+    let ca = blocks.cas.first();
+    let key = ca.and_then(|ca| ca.fields.get::<SubjectKeyIdentifier>().ok()?);
+    Some(key.is_some_and(|(_, key)| key.0 == named))
 }
 
 /// Returns whether a certificate has the names that a request asks for, and no others. The role may

@@ -1,7 +1,7 @@
 //! Tests of `pkiCert` and `writeToFile`, against a fake PKI engine.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
@@ -27,6 +27,7 @@ struct FakePki {
     ca: Arc<Mutex<CertifiedIssuer<'static, KeyPair>>>,
     /// The status of the list of issuers.
     list_status: Arc<Mutex<StatusCode>>,
+    refuses_to_issue: Arc<AtomicBool>,
     issued: Arc<AtomicUsize>,
 }
 
@@ -72,6 +73,11 @@ impl Upstream for FakePki {
             return self.read(request.uri().path());
         }
 
+        if self.refuses_to_issue.load(Ordering::SeqCst) {
+            let refusal = Response::builder().status(StatusCode::BAD_REQUEST);
+            return refusal.body(Bytes::new()).unwrap();
+        }
+
         let fields: Json = serde_json::from_slice(request.body()).unwrap();
         let name = fields["common_name"].as_str().unwrap();
         let others = fields["alt_names"].as_str().into_iter();
@@ -109,6 +115,7 @@ impl Machine {
         let pki = FakePki {
             ca: Arc::new(Mutex::new(new_ca())),
             list_status: Arc::new(Mutex::new(StatusCode::OK)),
+            refuses_to_issue: Arc::default(),
             issued: Arc::default(),
         };
         let dir = tempfile::tempdir().unwrap();
@@ -234,7 +241,12 @@ async fn a_running_agent_replaces_a_certificate_when_its_issuer_is_deleted_or_it
         pki.replace_ca();
         assert_eq!(issued_within(20).await, 0);
 
+        // The agent does not exit, although `exit_on_retry_failure` is set.
         pki.set_list_status(StatusCode::OK);
+        pki.refuses_to_issue.store(true, Ordering::SeqCst);
+        assert_eq!(issued_within(120).await, 0);
+
+        pki.refuses_to_issue.store(false, Ordering::SeqCst);
         assert_eq!(issued_within(6).await, 1);
         assert!(machine.read("out").contains(&pki.ca_pem()));
 

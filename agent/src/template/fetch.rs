@@ -174,6 +174,29 @@ impl<U: Upstream> Fetcher<U> {
         certificate::from_response(&reply.into_body()?)
     }
 
+    /// Returns a certificate that is not due yet, or a new one if its issuer was deleted. A failure
+    /// keeps the certificate, because it may still work, and must not make the agent exit.
+    pub async fn check_certificate(
+        &self,
+        path: &str,
+        parameters: &BTreeMap<String, String>,
+        value: Value,
+    ) -> Fetched {
+        if self.has_issuer_of(path, &value).await == Some(false) {
+            tracing::info!(target: LOG, path, "replacing a certificate whose issuer was deleted");
+
+            match self.issue(path, parameters).await {
+                Ok(replacement) => return replacement,
+                Err(error) => {
+                    tracing::warn!(target: LOG, path, error, "failed to replace the certificate; keeping it until the next check");
+                }
+            }
+        }
+
+        let validity = Validity::KeptCertificate;
+        Fetched { value, validity }
+    }
+
     /// Returns whether a certificate from an earlier run may stand for one issued at `path`. That run
     /// may have used another namespace, so outside the root, the mount must be known to have its issuer.
     pub async fn may_reuse(&self, path: &str, certificate: &Value) -> bool {
@@ -184,25 +207,29 @@ impl<U: Upstream> Fetcher<U> {
 
     /// Returns whether the mount of `path` has a certificate's issuer. Returns `None` if that is unknown,
     /// as in an outage, or with an engine that lists no issuers.
-    pub async fn has_issuer_of(&self, path: &str, certificate: &Value) -> Option<bool> {
+    async fn has_issuer_of(&self, path: &str, certificate: &Value) -> Option<bool> {
         let mount = self.find_mount(&clean_path(path)).await.ok()?.mount;
-        let Value::List(issuers) = self.list(&format!("{mount}issuers")).await.ok()?.value else {
+        if mount.is_empty() {
+            return None;
+        }
+
+        let read = async |path: String| {
+            let reply = self.send(Method::GET, &path, Vec::new()).await.ok()?;
+            reply.into_body().ok()
+        };
+        let listed = read(format!("{mount}issuers?list=true")).await?;
+        let Value::List(issuers) = lookup(&listed, &["data", "keys"]) else {
             return None;
         };
 
-        let mut is_known = !issuers.is_empty();
         for id in issuers.iter() {
-            let path = format!("{mount}issuer/{id}/json");
-            let reply = self.send(Method::GET, &path, Vec::new()).await.ok()?;
-
-            match certificate::is_issued_by(certificate, &reply.into_body().ok()?) {
-                Some(true) => return Some(true),
-                Some(false) => {}
-                None => is_known = false,
+            let issuer = read(format!("{mount}issuer/{id}/json")).await?;
+            if certificate::is_issued_by(certificate, &issuer)? {
+                return Some(true);
             }
         }
 
-        is_known.then_some(false)
+        Some(false)
     }
 
     async fn list(&self, path: &str) -> Result<Fetched, String> {

@@ -295,12 +295,9 @@ impl<U: Upstream> Store<U> {
                 path, parameters, ..
             } = &query
             {
-                // Peers reject a certificate whose issuer was deleted.
-                if let Some(value) = current
-                    && fetcher.has_issuer_of(path, &value).await != Some(false)
-                {
-                    let validity = Validity::KeptCertificate;
-                    return (query, (Ok(Fetched { value, validity }), None));
+                if let Some(current) = current {
+                    let checked = fetcher.check_certificate(path, parameters, current).await;
+                    return (query, (Ok(checked), None));
                 }
 
                 if let Some(found) = certificate::from_files(&files, parameters, threshold).await
