@@ -3,7 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tenure_raft::log::{marker::Marker, tail};
+use tenure_raft::log::{
+    marker::{Mark, Marker},
+    tail,
+};
 use tenure_tests::cluster::{Node, WAIT_TIMEOUT};
 use tenure_tests::lostwrite::{Disk, MARKER, damage_tail};
 use tenure_tests::process::copy_dir;
@@ -224,6 +227,10 @@ fn find_in_log(dir: &Path, text: &str) -> Vec<(PathBuf, usize)> {
         .collect()
 }
 
+fn marked(node: &Node) -> Mark {
+    Marker::read(&node.data.join(MARKER)).unwrap()
+}
+
 /// Durably changes a file of a stopped node.
 fn damage_file(node: &Node, file: &Path, damage: impl FnOnce(&mut [u8])) {
     let mut content = fs::read(node.data.join(file)).unwrap();
@@ -245,8 +252,7 @@ fn run_loss_of_both_tails_records(name: &str, keeps_writing: bool) {
 
     let node = &cluster.nodes[0];
     node.call("entries 3").unwrap();
-    let marked = || Marker::read(&node.data.join(MARKER)).unwrap().last;
-    let marked_before = marked();
+    let marked_before = marked(node);
     node.call(&format!("put key {VALUE}")).unwrap();
 
     eventually("the log is synced", WAIT_TIMEOUT, || {
@@ -259,7 +265,11 @@ fn run_loss_of_both_tails_records(name: &str, keeps_writing: bool) {
         let mut found = find_in_log(&node.mirror, VALUE);
         found.pop().ok_or("it lacks the write")
     });
-    assert_eq!(marked(), marked_before, "a checkpoint has synced the log");
+    assert_eq!(
+        marked(node),
+        marked_before,
+        "a checkpoint has synced the log"
+    );
     cluster.cut_power(None);
 
     for name in tail::FILES {
@@ -297,7 +307,9 @@ fn a_write_waits_for_the_slower_tail() {
 
     let node = &cluster.nodes[0];
     node.call("entries 3").unwrap();
+    let marked_before = marked(node);
     node.call(&format!("put key {VALUE}")).unwrap();
+    assert_eq!(marked(node), marked_before, "the write was a checkpoint");
     cluster.cut_power(None);
 
     let node = &cluster.nodes[0];

@@ -16,7 +16,7 @@ use crate::world::{random, world};
 
 const MARKER: &str = "marker";
 const LOG_DIR: &str = "log";
-/// The share of power losses that damage a tail.
+/// The share of power losses that damage a tail, among those that spare the write-ahead file.
 const TAIL_DAMAGE_PERCENT: u64 = 40;
 
 /// A damaged file that the next start must repair.
