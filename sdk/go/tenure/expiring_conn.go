@@ -46,12 +46,22 @@ func newServerConn(conn, raw net.Conn, expiry time.Time) net.Conn {
 }
 
 // newClientConn is like newServerConn. It reads through a pipe, so that an idle client is woken.
-func newClientConn(conn, raw net.Conn, expiry time.Time) net.Conn {
+// It is also drained when sourceClosed is closed.
+func newClientConn(conn, raw net.Conn, expiry time.Time, sourceClosed <-chan struct{}) net.Conn {
 	reader, writer := io.Pipe()
 	frames := &goAwayWriter{next: writer}
+	disconnected := make(chan struct{})
 	go func() {
+		defer close(disconnected)
 		_, err := io.Copy(frames, conn)
 		_ = writer.CloseWithError(err)
+	}()
+	go func() {
+		select {
+		case <-sourceClosed:
+			frames.goAway()
+		case <-disconnected:
+		}
 	}()
 
 	c := &expiringConn{Conn: conn, reader: reader, writer: conn, pipe: reader}

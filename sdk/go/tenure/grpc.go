@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
+	"regexp"
 	"strings"
 	"time"
 
@@ -21,6 +22,23 @@ import (
 // anyName admits every certificate from the mount.
 const anyName = "*"
 
+// maxReplacementWait limits a handshake's wait for the replacement of a revoked certificate.
+const maxReplacementWait = time.Second
+
+// malformedName matches an empty name, white space, a comma, or a host with a port.
+var malformedName = regexp.MustCompile(`^$|[\s\pZ,]|^([^:/]*|\[.*\]):\d{1,5}$`)
+
+// checkName returns an error if a client's or server's name is a pattern, or is malformed.
+func checkName(side, name string) error {
+	if strings.Contains(name, anyName) {
+		return fmt.Errorf("tenure: invalid %s name %q: patterns are not supported; give the full name", side, name)
+	}
+	if malformedName.MatchString(name) {
+		return fmt.Errorf("tenure: invalid %s name %q: give one name, without white space, a comma or a port", side, name)
+	}
+	return nil
+}
+
 // GRPCServerOptions returns the credentials and interceptors of a gRPC server that admits only
 // clients with one of the names: a DNS name, IP address or URI, and not a pattern. "*" admits every
 // certificate from the mount. Pass no other credentials.
@@ -33,20 +51,22 @@ const anyName = "*"
 // either certificate of its connection expires, and cancels the calls that are still running then.
 func (s *TLSSource) GRPCServerOptions(clientNames ...string) ([]grpc.ServerOption, error) {
 	check := peerCheck{source: s, names: append([]string(nil), clientNames...)}
-	isValid := len(clientNames) > 0
-	for _, name := range clientNames {
-		if name != anyName && strings.Contains(name, anyName) {
-			return nil, fmt.Errorf("tenure: invalid client name %q: patterns are not supported; list each name, or use %q to admit every certificate from the mount", name, anyName)
-		}
-		isValid = isValid && name != ""
-		check.admitsAnyName = check.admitsAnyName || name == anyName
+	if len(clientNames) == 0 {
+		return nil, fmt.Errorf("tenure: invalid client names: give at least one, or %q to admit every certificate from the mount", anyName)
 	}
-	if !isValid {
-		return nil, fmt.Errorf("tenure: invalid client names %q: give non-empty names, or %q to admit every certificate from the mount", clientNames, anyName)
+	for _, name := range clientNames {
+		if name == anyName {
+			check.admitsAnyName = true
+		} else if err := checkName("client", name); err != nil {
+			return nil, err
+		}
+	}
+	if s.certificates.scope.closed() {
+		return nil, ErrClosed
 	}
 
 	return []grpc.ServerOption{
-		grpc.Creds(newExpiringCredentials(s.ServerConfig())),
+		grpc.Creds(newExpiringCredentials(s, s.ServerConfig())),
 		grpc.UnaryInterceptor(check.unary),
 		grpc.StreamInterceptor(check.stream),
 	}, nil
@@ -54,9 +74,13 @@ func (s *TLSSource) GRPCServerOptions(clientNames ...string) ([]grpc.ServerOptio
 
 // GRPCDialOption returns the credentials of a gRPC client, which verify the server as ClientConfig
 // does. The client reconnects well before either certificate of its connection expires, and
-// cancels the calls that are still running then.
+// cancels the calls that are still running then. Closing the source drains the connections.
+//
+// If serverName is invalid, calls fail with codes.Unavailable and the reason.
 func (s *TLSSource) GRPCDialOption(serverName string) grpc.DialOption {
-	return grpc.WithTransportCredentials(newExpiringCredentials(s.ClientConfig(serverName)))
+	security := newExpiringCredentials(s, s.ClientConfig(serverName))
+	security.nameErr = checkName("server", serverName)
+	return grpc.WithTransportCredentials(security)
 }
 
 // peerCheck decides whether a client may make a call. The handshake has verified its certificate.
@@ -102,24 +126,39 @@ func (c peerCheck) admit(ctx context.Context) error {
 // expiringCredentials are TLS credentials that close a connection when its certificates expire.
 type expiringCredentials struct {
 	credentials.TransportCredentials
+	source *TLSSource
 	config *tls.Config
+	// nameErr is set if a client's server name is invalid.
+	nameErr error
 }
 
-func newExpiringCredentials(config *tls.Config) credentials.TransportCredentials {
+func newExpiringCredentials(source *TLSSource, config *tls.Config) expiringCredentials {
 	// A resumed session would have the certificates of an earlier handshake.
 	config.SessionTicketsDisabled = true
-	return expiringCredentials{credentials.NewTLS(config), config}
+	return expiringCredentials{TransportCredentials: credentials.NewTLS(config), source: source, config: config}
 }
 
 func (c expiringCredentials) Clone() credentials.TransportCredentials {
-	return expiringCredentials{c.TransportCredentials.Clone(), c.config}
+	c.TransportCredentials = c.TransportCredentials.Clone()
+	return c
+}
+
+// certificate returns the source's certificate. A renewal precedes the expiry, so an expired
+// certificate indicates an outage, and waiting would only use up the deadlines of calls.
+func (c expiringCredentials) certificate(ctx context.Context) (*tls.Certificate, error) {
+	if latest, _, err := c.source.certificates.state(); err != nil && time.Now().After(latest.value.Leaf.NotAfter) {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxReplacementWait)
+	defer cancel()
+	return c.source.wait(ctx)
 }
 
 func (c expiringCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	var own *tls.Certificate
 	config := c.config.Clone()
 	config.GetCertificate = func(hello *tls.ClientHelloInfo) (_ *tls.Certificate, err error) {
-		own, err = c.config.GetCertificate(hello)
+		own, err = c.certificate(hello.Context())
 		return own, err
 	}
 	conn, info, err := credentials.NewTLS(config).ServerHandshake(raw)
@@ -130,17 +169,20 @@ func (c expiringCredentials) ServerHandshake(raw net.Conn) (net.Conn, credential
 }
 
 func (c expiringCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	if c.nameErr != nil {
+		return nil, nil, c.nameErr
+	}
 	var own *tls.Certificate
 	config := c.config.Clone()
 	config.GetClientCertificate = func(request *tls.CertificateRequestInfo) (_ *tls.Certificate, err error) {
-		own, err = c.config.GetClientCertificate(request)
+		own, err = c.certificate(request.Context())
 		return own, err
 	}
 	conn, info, err := credentials.NewTLS(config).ClientHandshake(ctx, authority, raw)
 	if err != nil {
 		return nil, nil, err
 	}
-	return newClientConn(conn, raw, firstExpiry(own, info)), info, nil
+	return newClientConn(conn, raw, firstExpiry(own, info), c.source.certificates.scope.ctx.Done()), info, nil
 }
 
 // firstExpiry returns when the first certificate of a handshake expires. own is nil if the server

@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
@@ -207,7 +208,7 @@ func TestOnlyTheAllowedNamesMayCall(t *testing.T) {
 	expectCalls(t, connectPeers(t, withTLS(newIdentity(nil, "foreign", time.Hour).config()), options...), codes.Unavailable)
 	expectCalls(t, connectPeers(t, grpc.WithInsecure(), options[1:]...), codes.Unauthenticated)
 	expectMessage(t, errorOf(server.GRPCServerOptions()), "invalid client names")
-	expectMessage(t, errorOf(server.GRPCServerOptions("service", "")), "invalid client names")
+	expectMessage(t, errorOf(server.GRPCServerOptions("service", "")), `invalid client name ""`)
 	expectMessage(t, errorOf(server.GRPCServerOptions("*", "*.svc.internal")), "patterns are not supported")
 
 	// No other interceptor sees a rejected call, even if it is listed first.
@@ -232,6 +233,64 @@ func TestOnlyTheAllowedNamesMayCall(t *testing.T) {
 	expectCalls(t, conn, codes.OK)
 	expect(t, server.Close(), nil)
 	expectCalls(t, conn, codes.Unavailable)
+}
+
+func TestGRPCHandshakesDoNotWaitForAnOutageToEnd(t *testing.T) {
+	t.Parallel()
+	f, ca := newFake(t), newCA(nil, "own")
+	session, request := newSession(t, f), CertificateRequest{Role: "role"}
+	mountPKI(f, time.Hour, ca)
+	valid := must(session.NewTLSSource(ctx, request))
+	mountPKI(f, 2*time.Second, ca)
+	expired := must(session.NewTLSSource(ctx, request))
+	f.on("SecretsService/Write", script{status.Error(codes.Unavailable, "down")})
+	eventually(t, "the certificate expires", func() bool { return errorOf(expired.Certificates().Current()) != nil })
+
+	for _, pair := range [][2]*TLSSource{{valid, expired}, {expired, valid}} {
+		startedAt := time.Now()
+		expectCalls(t, connectPeers(t, pair[0].GRPCDialOption("service"), must(pair[1].GRPCServerOptions("*"))...), codes.Unavailable)
+		expect(t, time.Since(startedAt) < 5*time.Second, true)
+	}
+
+	refresh := valid.trust.next.Load()
+	_, err := handshake(newIdentity(ca, "expired", -time.Minute).config(), valid.ServerConfig())
+	expectMessage(t, err, "expired")
+	expect(t, valid.trust.next.Load() == refresh, true)
+}
+
+func TestAClosedSourceStartsNoGRPCCalls(t *testing.T) {
+	t.Parallel()
+	f := newFake(t)
+	mountPKI(f, time.Hour, newCA(nil, "own"))
+	session, request := newSession(t, f), CertificateRequest{Role: "role"}
+	server, client := must(session.NewTLSSource(ctx, request)), must(session.NewTLSSource(ctx, request))
+	conn := connectPeers(t, client.GRPCDialOption("service"), must(server.GRPCServerOptions("*"))...)
+	pending := must(openCall(t, conn, callTypes[3]))
+	expectCalls(t, conn, codes.OK)
+
+	expect(t, client.Close(), nil)
+	expect(t, errorOf(client.GRPCServerOptions("*")), ErrClosed)
+	eventually(t, "the connection is drained", func() bool { return conn.GetState() != connectivity.Ready })
+	expectCalls(t, conn, codes.Unavailable)
+	expect(t, errorOf(finishCall(pending)), nil)
+}
+
+func TestMalformedNamesAreRejected(t *testing.T) {
+	t.Parallel()
+	f := newFake(t)
+	mountPKI(f, time.Hour, newCA(nil, "own"))
+	session := newSession(t, f)
+	source := must(session.NewTLSSource(ctx, CertificateRequest{Role: "role"}))
+	options := must(source.GRPCServerOptions("::1", "2001:db8::1", "10.0.0.1", "urn:test:1", "spiffe://test:80/a", "https://test:80"))
+
+	for _, name := range []string{"", "*", "a b", "a\n", "a,b", "service:8443", "[::1]:8443"} {
+		if name != anyName {
+			expectMessage(t, errorOf(source.GRPCServerOptions(name)), "invalid client name")
+		}
+		conn := connectPeers(t, source.GRPCDialOption(name), options...)
+		expectMessage(t, errorOf(openCall(t, conn, callTypes[0])), "invalid server name")
+	}
+	expectMessage(t, errorOf(session.NewTLSSource(ctx, CertificateRequest{})), "Role is empty")
 }
 
 func TestAGoAwayIsInsertedOnlyWhereItIsValid(t *testing.T) {

@@ -38,6 +38,9 @@ func (c Certificate) TLS() *tls.Certificate { return c.pair }
 
 // IssueCertificate issues a certificate with a new private key, at <mount>/issue/<role>.
 func (c *Client) IssueCertificate(ctx context.Context, request CertificateRequest) (Certificate, error) {
+	if request.Role == "" {
+		return Certificate{}, fmt.Errorf("tenure: CertificateRequest.Role is empty: specify a role of the mount %s", request.mount())
+	}
 	fields := map[string]any{}
 	for name, values := range map[string][]string{"alt_names": request.AltNames, "ip_sans": request.IPs, "uri_sans": request.URIs} {
 		if len(values) > 0 {

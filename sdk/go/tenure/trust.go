@@ -104,6 +104,10 @@ func (t *trustStore) verify(peer *x509.Certificate, usage x509.ExtKeyUsage) erro
 	if peer.IsCA {
 		return errors.New("tenure: failed to verify the peer's certificate: it is a CA certificate")
 	}
+	// No refresh can make an expired certificate valid.
+	if time.Now().After(peer.NotAfter) {
+		return errors.New("tenure: failed to verify the peer's certificate: it has expired")
+	}
 	options := x509.VerifyOptions{Roots: t.roots.Load(), KeyUsages: []x509.ExtKeyUsage{usage}}
 	if _, err := peer.Verify(options); err == nil {
 		return nil
