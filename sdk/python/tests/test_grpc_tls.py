@@ -392,6 +392,47 @@ class GrpcTlsTest(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(await call.code(), StatusCode.NOT_FOUND)
         await asyncio.to_thread(eventually, finished.is_set)
 
+    async def test_malformed_names_are_rejected(self) -> None:
+        source = self.source(SERVER)
+        source.allow("::1", "2001:db8::1", "urn:test:1", "spiffe://test:80/a", "https://test:80")
+        source.grpc_channel("a:1", "::1").close()
+        for name in ("a b", "a\n", "a,b", f"{CLIENT}:8443", "[::1]:8443"):
+            self.assertRaisesRegex(tenure.ConfigError, "client name", source.allow, name)
+        for name in ("*", "a b", f"{SERVER}:8443"):
+            with self.assertRaisesRegex(tenure.ConfigError, "server name"):
+                source.grpc_channel("a:1", name)
+
+    async def test_an_empty_role_is_reported(self) -> None:
+        with self.assertRaisesRegex(tenure.ConfigError, "role"):
+            self.session.tls_source("", SERVER, mount=self.mount)
+        self.assertRaisesRegex(tenure.ConfigError, "role", self.root.pki.sign, "", "csr")
+
+    async def test_a_mount_without_a_ca_is_reported(self) -> None:
+        self.root.delete(f"{self.mount}/root")
+        self.assertRaisesRegex(tenure.NotFoundError, "has no CA", self.source, SERVER)
+
+    async def test_a_failing_server_presents_its_last_certificate(self) -> None:
+        source = self.source(SERVER, ttl=SHORT_TTL_S)
+        service = self.stack.enter_context(serve(source, "*"))
+        create_ca(self.root, self.mount, "second")
+        self.root.delete(f"{self.mount}/issuer/first")
+        client = self.source(CLIENT)
+        context = client.client_context(alpn_protocols=["h2"])
+        host, _, port = service.target.rpartition(":")
+
+        def verify_error() -> str:
+            try:
+                with socket.create_connection((host, int(port)), TIMEOUT_S) as plain:
+                    context.wrap_socket(plain, server_hostname=SERVER).close()
+            except ssl.SSLCertVerificationError as error:
+                return error.verify_message
+            return ""
+
+        eventually(lambda: not verify_error())
+        self.root.delete(f"{self.mount}/roles/orders")
+        eventually(verify_error)
+        self.assertIn("expired", verify_error())
+
     async def test_invalid_input_is_rejected(self) -> None:
         source = self.source(SERVER)
         invalid: list[Any] = [(), ("",), (CLIENT, None), ([CLIENT],)]

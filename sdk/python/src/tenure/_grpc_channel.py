@@ -20,6 +20,7 @@ import grpc
 
 from ._errors import ClosedError, ConfigError, TenureError
 from ._grpc_credentials import Identity
+from ._grpc_peers import check_name
 
 C = TypeVar("C", grpc.Channel, grpc.aio.Channel)
 Options = Sequence[tuple[str, Any]]
@@ -42,6 +43,7 @@ def channel_options(server_name: str, options: Options) -> Options:
             f"invalid server name {server_name!r}: must be a DNS name or an IP address, because "
             "grpcio cannot verify a server's URI"
         )
+    check_name("server", server_name)
     name_option = "grpc.ssl_target_name_override"
     if name_option in dict(options):
         raise ConfigError(f"the option {name_option} conflicts with server_name; remove it")

@@ -45,20 +45,22 @@ class Identity(NamedTuple):
 
 def server_credentials(current: Callable[[], Identity]) -> grpc.ServerCredentials:
     """Returns credentials that call `current` before each handshake."""
-    first = current()
+    latest = current()
     configuration = functools.lru_cache(maxsize=1)(Identity.server_configuration)
 
     def fetch() -> grpc.ServerCertificateConfiguration:
+        nonlocal latest
         # Each port has its own configuration, and gRPC does not identify the port. So this can
         # never return `None` for no change.
         try:
-            return configuration(current())
+            latest = current()
+            return configuration(latest)
         except TenureError as error:
             # After an exception, gRPC would complete the handshake with the previous CAs.
             log.warning("rejected a TLS handshake: %s", error)
-            return configuration(Identity(first.certificate, ()))
+            return configuration(Identity(latest.certificate, ()))
 
-    return grpc.dynamic_ssl_server_credentials(configuration(first), fetch, True)
+    return grpc.dynamic_ssl_server_credentials(configuration(latest), fetch, True)
 
 
 def server_options(lifetime_s: float) -> list[tuple[str, int]]:

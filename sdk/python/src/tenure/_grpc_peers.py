@@ -6,6 +6,7 @@ A connection keeps the certificate of its handshake, so a call must never rely o
 from __future__ import annotations
 
 import math
+import re
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -20,6 +21,20 @@ from ._x509 import parse_certificate
 ANY_NAME = "*"
 # The timer's thread exits this long after the last call, and notices a step of the clock.
 _TIMER_MAX_S = 1.0
+# Matches white space, a comma, or a host with a port.
+_MALFORMED_NAME = re.compile(r"[\s,]|^([^:/]*|\[.*\]):\d{1,5}$")
+
+
+def check_name(side: str, name: str) -> None:
+    """Raises `ConfigError` if a client's or server's name is a pattern, or is malformed."""
+    if ANY_NAME in name:
+        raise ConfigError(
+            f"invalid {side} name {name!r}: patterns are not supported; give the full name"
+        )
+    if _MALFORMED_NAME.search(name):
+        raise ConfigError(
+            f"invalid {side} name {name!r}: give one name, without white space, a comma or a port"
+        )
 
 
 class Rejection(Exception):
@@ -45,11 +60,8 @@ class PeerCheck:
                 f"{ANY_NAME!r} to admit every certificate from the mount"
             )
         for name in names:
-            if ANY_NAME in name and name != ANY_NAME:
-                raise ConfigError(
-                    f"invalid client name {name!r}: patterns are not supported; list each name, or "
-                    f"use {ANY_NAME!r} to admit every certificate from the mount"
-                )
+            if name != ANY_NAME:
+                check_name("client", name)
         self._current = current
         self._names = names
         # Guards the attributes below. All times are Unix times.

@@ -69,7 +69,7 @@ class AsyncPki:
     ) -> Certificate:
         """Issues a certificate with a new private key."""
         fields = _request(common_name, alt_names, ip_sans, uri_sans, ttl)
-        response = await self._generic.write(f"{self._mount}/issue/{role}", fields)
+        response = await self._generic.write(self._role_path("issue", role), fields)
         key = Secret(self._field(response, "private_key"))
         return Certificate(**vars(self._signed(response)), private_key=key)
 
@@ -86,7 +86,7 @@ class AsyncPki:
     ) -> SignedCertificate:
         """Issues a certificate for a PEM certificate signing request."""
         fields = {"csr": csr, **_request(common_name, alt_names, ip_sans, uri_sans, ttl)}
-        return self._signed(await self._generic.write(f"{self._mount}/sign/{role}", fields))
+        return self._signed(await self._generic.write(self._role_path("sign", role), fields))
 
     async def revoke(self, serial_number: str) -> None:
         """Revokes a certificate."""
@@ -97,7 +97,12 @@ class AsyncPki:
 
         An imported root is left out, because it also vouches for its other intermediates.
         """
-        issuers, found = await self._generic.list(f"{self._mount}/issuers"), []
+        try:
+            issuers = await self._generic.list(f"{self._mount}/issuers")
+        except NotFoundError as error:
+            error.message = f"{self._mount} has no CA, or is not a pki mount: {error.message}"
+            raise
+        found = []
         for issuer in issuers.keys:
             if not issuers.key_info.get(issuer, {}).get("key_id"):
                 continue
@@ -108,6 +113,11 @@ class AsyncPki:
                 continue
             found.append(self._field(response, "certificate"))
         return tuple(found)
+
+    def _role_path(self, operation: str, role: str) -> str:
+        if not role:
+            raise ConfigError(f"the role is empty: specify a role of the mount {self._mount}")
+        return f"{self._mount}/{operation}/{role}"
 
     def _signed(self, response: Response) -> SignedCertificate:
         return SignedCertificate(
