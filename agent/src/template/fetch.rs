@@ -222,7 +222,14 @@ impl<U: Upstream> Fetcher<U> {
             return None;
         };
 
-        for id in issuers.iter() {
+        // Peers do not trust an issuer whose key the mount lacks.
+        let is_keyless = |id: &str| {
+            let key = lookup(&listed, &["data", "key_info", id, "key_id"]);
+            key.as_str() == Some("")
+        };
+
+        let ids = issuers.iter().filter_map(Value::as_str);
+        for id in ids.filter(|id| !is_keyless(id)) {
             let issuer = read(format!("{mount}issuer/{id}/json")).await?;
             if certificate::is_issued_by(certificate, &issuer)? {
                 return Some(true);
