@@ -190,7 +190,7 @@ pub(super) async fn from_files(
 }
 
 /// Returns whether a certificate names the key of the CA in a response of `issuer/ID/json`, or
-/// `None` if it names no key.
+/// `None` if it names no key, or the CA is unreadable.
 pub(super) fn is_issued_by(certificate: &Value, issuer: &Value) -> Option<bool> {
     let mut blocks = Blocks::default();
     blocks.add(lookup(certificate, &["Cert"]).to_string().as_bytes());
@@ -205,8 +205,8 @@ pub(super) fn is_issued_by(certificate: &Value, issuer: &Value) -> Option<bool> 
     let named = authority.key_identifier?;
 
     // A CA without an identifier has issued no certificate that names one.
-    let ca = blocks.cas.first();
-    let key = ca.and_then(|ca| ca.fields.get::<SubjectKeyIdentifier>().ok()?);
+    let ca = blocks.cas.first()?;
+    let key = ca.fields.get::<SubjectKeyIdentifier>().ok()?;
     Some(key.is_some_and(|(_, key)| key.0 == named))
 }
 

@@ -14,8 +14,9 @@ use time::{Duration, OffsetDateTime};
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
+use super::certificate::is_issued_by;
 use super::config_tests::parse_config;
-use super::language::json::parse_response;
+use super::language::{json::parse_response, pem_encoded};
 use super::response::{Validity, to_secret, to_written_secret};
 use super::{TemplateError, Upstream, run};
 use crate::session::Session;
@@ -222,6 +223,20 @@ async fn a_restart_replaces_a_certificate_whose_issuer_is_known_to_be_deleted() 
         machine.pki.set_list_status(status);
         assert_eq!(machine.render(&template).await.unwrap(), issued, "{status}");
     }
+}
+
+/// Otherwise every check would replace the certificates of such a CA.
+#[tokio::test]
+async fn an_unreadable_ca_may_be_the_issuer() {
+    let machine = Machine::new();
+    let template = r#"{{ (pkiCert "pki/issue/app" "common_name=a.test").Cert }}"#;
+    machine.render(template).await.unwrap();
+    let certificate = pem_encoded(&machine.read("out"), "", &[]);
+
+    let response = json!({"data": {"certificate": "unreadable"}}).to_string();
+    let issuer = parse_response(response.as_bytes()).unwrap();
+
+    assert_eq!(is_issued_by(&certificate, &issuer), None);
 }
 
 #[tokio::test(start_paused = true)]
