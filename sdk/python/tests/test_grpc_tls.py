@@ -22,6 +22,7 @@ from support import TIMEOUT_S, create_ca, create_pki, eventually
 
 import tenure
 import tenure.aio
+from tenure._trust import Trust
 from tenure._x509 import parse_certificate
 
 SERVER, CLIENT = "stock.svc.internal", "orders.svc.internal"
@@ -332,7 +333,7 @@ class GrpcTlsTest(unittest.IsolatedAsyncioTestCase):
         method_of(channel, "blocking", "unary_unary")()
 
         unavailable = {StatusCode.UNAVAILABLE}
-        with mock.patch.object(server._trust, "current", return_value=()):
+        with mock.patch.object(server._trust, "current", return_value=Trust(())):
             fresh = self.static_channel(certificate, service)
             self.assertEqual(await results_of(fresh, "blocking"), unavailable)
         server.close()

@@ -152,7 +152,7 @@ class TlsTest(ScriptedTest):
         source = self.session().tls_source("orders", NAME, mount="leaked")
         server = source.server_context()
         create_ca(self.root, "leaked", "second")
-        eventually(lambda: len(source._trust.current()) == 2)
+        eventually(lambda: len(source._trust.current().roots) == 2)
         self.assertIn("first", handshake(server, source.client_context()))
 
         self.root.delete("leaked/issuer/first")

@@ -139,7 +139,7 @@ class InvalidTokenError(TenureError):
 
 
 class PermissionDeniedError(TenureError):
-    """The token's policies do not allow the call."""
+    """The token's policies do not allow the call, or a workload identity is denied."""
 
 
 class MfaRequiredError(PermissionDeniedError):

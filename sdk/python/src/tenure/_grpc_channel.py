@@ -38,16 +38,18 @@ _POLL_S = 0.05
 
 def channel_options(server_name: str, options: Options) -> Options:
     """Adds the name that the server's certificate must have to a caller's options."""
-    if not isinstance(server_name, str) or not server_name or "/" in server_name:
+    if not isinstance(server_name, str) or not server_name.strip(".") or "/" in server_name:
         raise ConfigError(
             f"invalid server name {server_name!r}: must be a DNS name or an IP address, because "
-            "grpcio cannot verify a server's URI"
+            "grpcio cannot verify a server's URI; for a SPIFFE ID, set dns_names in the server's "
+            "role, and give one of those names"
         )
     check_name("server", server_name)
     name_option = "grpc.ssl_target_name_override"
     if name_option in dict(options):
         raise ConfigError(f"the option {name_option} conflicts with server_name; remove it")
-    return [*options, (name_option, server_name)]
+    # gRPC sends the name as SNI, in which RFC 6066 forbids a trailing dot.
+    return [*options, (name_option, server_name.removesuffix("."))]
 
 
 class _MultiCallable:

@@ -7,17 +7,16 @@ would keep its previous ones.
 from __future__ import annotations
 
 import functools
-import logging
 from collections.abc import Callable
 from typing import NamedTuple
 
 import grpc
 
-from ._errors import TenureError
+from ._errors import ExpiredError, TenureError
 from ._lifetime import renewal_margin
+from ._limited_log import LimitedLog
 from ._pki import Certificate
-
-log = logging.getLogger("tenure")
+from ._placeholder import PLACEHOLDER
 
 # gRPC's options are 32-bit integers, and the largest one means no limit.
 _OPTION_MAX_MS = 2**31 - 2
@@ -45,7 +44,7 @@ class Identity(NamedTuple):
 
 def server_credentials(current: Callable[[], Identity]) -> grpc.ServerCredentials:
     """Returns credentials that call `current` before each handshake."""
-    latest = current()
+    latest, log = current(), LimitedLog()
     configuration = functools.lru_cache(maxsize=1)(Identity.server_configuration)
 
     def fetch() -> grpc.ServerCertificateConfiguration:
@@ -57,7 +56,10 @@ def server_credentials(current: Callable[[], Identity]) -> grpc.ServerCredential
             return configuration(latest)
         except TenureError as error:
             # After an exception, gRPC would complete the handshake with the previous CAs.
-            log.warning("rejected a TLS handshake: %s", error)
+            log.warning("rejected a TLS handshake", error)
+            # An expired certificate shows clients the cause, but a denied one would still verify.
+            if not isinstance(error, ExpiredError):
+                latest = Identity(PLACEHOLDER, ())
             return configuration(Identity(latest.certificate, ()))
 
     return grpc.dynamic_ssl_server_credentials(configuration(latest), fetch, True)

@@ -128,11 +128,11 @@ class Interceptor(grpc.ServerInterceptor):
         # gRPC's health service marks its `Watch` with an attribute, and gets a third argument.
         @functools.wraps(behavior)
         def guarded(request: Any, context: Any, *more: Any) -> Any:
-            is_expired = False
+            is_cancelled = False
 
             def cancel(_: Rejection) -> None:
-                nonlocal is_expired
-                is_expired = True
+                nonlocal is_cancelled
+                is_cancelled = True
                 # Only the handler's thread can send a status.
                 context.cancel()
 
@@ -143,7 +143,7 @@ class Interceptor(grpc.ServerInterceptor):
             if not context.add_callback(lambda: self._check.release(cancel)):
                 self._check.release(cancel)
             if handler.request_streaming:
-                request = _complete(request, lambda: is_expired)
+                request = _complete(request, lambda: is_cancelled)
             return behavior(request, context, *more)
 
         return guarded

@@ -75,7 +75,7 @@ class BaseHandle(Generic[T]):
         Raises:
             ExpiredError: The credential has expired or was revoked, and has not been replaced yet.
             NotFoundError: The secret is deleted.
-            PermissionDeniedError: Access to the secret was withdrawn.
+            PermissionDeniedError: Access to the secret was withdrawn, or the identity is denied.
             ClosedError: The handle is closed. It recovers by itself from all other errors.
         """
         worker = self._worker

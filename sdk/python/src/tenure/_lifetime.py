@@ -28,14 +28,16 @@ class Schedule(NamedTuple):
     failover_margin_s: float
     # A token or lease that is capped by its max TTL is not renewed with this little time left.
     cutoff_s: float
+    # The least share of the TTL that a renewal leaves.
+    margin_share: float = 1 / 3
 
 
-_SESSION_SCHEDULE = Schedule(failover_margin_s=5.0, cutoff_s=2.0)
+SESSION_SCHEDULE = Schedule(failover_margin_s=5.0, cutoff_s=2.0)
 
 
-def renewal_margin(ttl: float, schedule: Schedule = _SESSION_SCHEDULE) -> float:
-    """Returns the time left at a renewal: a third of the TTL, or up to two if the TTL is short."""
-    return max(min(schedule.failover_margin_s, ttl * 2 / 3), ttl / 3)
+def renewal_margin(ttl: float, schedule: Schedule = SESSION_SCHEDULE) -> float:
+    """Returns the time left at a renewal: a share of the TTL, or up to 2/3 of a short one."""
+    return max(min(schedule.failover_margin_s, ttl * 2 / 3), ttl * schedule.margin_share)
 
 
 class Lifetime:
@@ -46,7 +48,7 @@ class Lifetime:
         requested_at: float,
         ttl: float | None,
         renewable: bool,
-        schedule: Schedule = _SESSION_SCHEDULE,
+        schedule: Schedule = SESSION_SCHEDULE,
     ) -> None:
         self._schedule = schedule
         self._requested_at = requested_at

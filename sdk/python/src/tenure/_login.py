@@ -153,8 +153,7 @@ class LoginWorker(Worker):
     def _report(self, error: TenureError) -> None:
         self.error = error
         self.changed.notify()
-        if not self.is_stopped:
-            log.warning("failed to log in again: %s", error)
+        self.warn("failed to log in again", error)
 
     async def call_with_login(
         self,

@@ -20,10 +20,14 @@ from ._handle import Handle, HandleWorker, T
 from ._kv import KvSecret
 from ._login import LoginWorker
 from ._pki import Certificate
+from ._runtime import Signal
 from ._secret import Secret
 from ._tls import TlsSource, TrustUpdater
+from ._trust import Trust
 from ._updaters import CredentialUpdater, SecretUpdater
+from ._watch import KvWatch
 from ._worker import WATCH_RETRY_S
+from ._workload import IdentityUpdater, ListUpdater
 
 if TYPE_CHECKING:
     from ._client import Client
@@ -139,8 +143,26 @@ class Session:
             return certificate
 
         trust.own = CredentialUpdater(worker, issue_and_trust)
-        lifetime_s = trust.own.latest.expire_time.timestamp() - time.time()
-        return TlsSource(_start(trust.own), _start(trust), lifetime_s)
+        return _start_source(trust.own, trust)
+
+    def workload_identity(self, role: str, mount: str = "spiffe") -> TlsSource:
+        """Returns a source of mutual TLS with the SPIFFE ID that the role gives this login.
+
+        The token needs `update` on `<mount>/role/<role>/mintx509` and `read` on
+        `<mount>/trust/current`. Raises if the first identity or trust list cannot be obtained.
+
+        The identity is replaced at half of its lifetime, and stays in use during an outage until it
+        expires. The server pushes CA rotations and denials. While this service is denied, its
+        servers reject all calls, and its channels raise `PermissionDeniedError`. Both recover when
+        the denial is lifted. Servers check their clients' denials with `allow`, but clients rely on
+        the expiry of their servers' certificates.
+        """
+        worker, mount = self._open_worker(), mount.strip("/") or "spiffe"
+        if not role:
+            raise ConfigError(f"the role is empty: specify a role of the mount {mount}")
+        trust = ListUpdater(worker, mount, self._watcher(mount, "current"))
+        trust.own = IdentityUpdater(worker, f"{mount}/role/{role}/mintx509", trust)
+        return _start_source(trust.own, trust, trust.changed, trust.own.changed)
 
     def track_secret(self, path: str, *, mount: str = "secret") -> Handle[KvSecret]:
         """Reads a kv secret, and returns a handle that always holds its latest version.
@@ -182,10 +204,11 @@ class Session:
         self.close()
 
     def _track(self, mount: str, path: str, read: Callable[[Client], T]) -> Handle[T]:
-        kv, worker = self.client.with_timeout(WATCH_RETRY_S).kv, self._open_worker()
-        return _start(
-            SecretUpdater(worker, read, lambda: kv.watch(path, omit_data=True, mount=mount))
-        )
+        return _start(SecretUpdater(self._open_worker(), read, self._watcher(mount, path)))
+
+    def _watcher(self, mount: str, path: str) -> Callable[[], KvWatch]:
+        kv = self.client.with_timeout(WATCH_RETRY_S).kv
+        return lambda: kv.watch(path, omit_data=True, mount=mount)
 
     def _open_worker(self) -> LoginWorker:
         self._worker.check_open()
@@ -206,6 +229,13 @@ def _certificate_issuer(
     return lambda client: client.pki.at(mount).issue(
         role, common_name, alt_names=names, ip_sans=ips, uri_sans=uris, ttl=ttl
     )
+
+
+def _start_source(
+    own: CredentialUpdater[Certificate], trust: HandleWorker[Trust], *recheck_on: Signal
+) -> TlsSource:
+    lifetime_s = own.latest.expire_time.timestamp() - time.time()
+    return TlsSource(_start(own), _start(trust), lifetime_s, recheck_on)
 
 
 def _start(worker: HandleWorker[T]) -> Handle[T]:

@@ -1,9 +1,8 @@
-"""TLS sources, which follow a maintained certificate and the CAs of its pki mount."""
+"""TLS sources, which follow a maintained certificate and the CAs of its mount."""
 
 from __future__ import annotations
 
 import functools
-import logging
 import ssl
 import threading
 import time
@@ -19,24 +18,25 @@ from ._grpc_credentials import Identity, server_credentials, server_options
 from ._grpc_interceptors import Interceptor
 from ._grpc_peers import PeerCheck
 from ._handle import Handle, HandleWorker
+from ._limited_log import LimitedLog
 from ._login import LoginWorker
 from ._pki import Certificate, Pki
+from ._runtime import Signal
+from ._trust import Trust
 from ._updaters import CredentialUpdater
-
-log = logging.getLogger("tenure")
 
 # Limits the time until a new issuer is trusted, and a deleted one is dropped.
 TRUST_REFRESH_S = 10.0
 
 
-class TrustUpdater(HandleWorker[tuple[str, ...]]):
+class TrustUpdater(HandleWorker[Trust]):
     """Polls the CA certificates of a mount. They stay unchanged during an outage.
 
     Peers reject a certificate whose issuer was deleted, so it also starts the replacement of one.
     """
 
     def __init__(self, session: LoginWorker, pki: Pki) -> None:
-        super().__init__(session, pki.ca_certificates())
+        super().__init__(session, Trust(pki.ca_certificates()))
         self._pki = pki
         self._refresh_at = time.monotonic() + TRUST_REFRESH_S
         # Keeps an older result from replacing a newer one.
@@ -56,18 +56,17 @@ class TrustUpdater(HandleWorker[tuple[str, ...]]):
     def _lacks_issuer_of(self, certificate: Certificate) -> bool:
         if isinstance(self.value, TenureError) or not certificate.ca_chain:
             return False
-        return certificate.ca_chain[0].strip() not in (root.strip() for root in self.value)
+        return certificate.ca_chain[0].strip() not in (root.strip() for root in self.value.roots)
 
     def refresh(self) -> None:
         with self._refreshing:
             try:
-                self.publish(self._pki.ca_certificates())
+                self.publish(Trust(self._pki.ca_certificates()))
             except NotFoundError:
-                self.publish(())
+                self.publish(Trust(()))
             except TenureError as error:
                 self.error = error
-                if not self.is_stopped:
-                    log.warning("failed to refresh the trusted CA certificates: %s", error)
+                self.warn("failed to refresh the trusted CA certificates", error)
             self._refresh_at = time.monotonic() + TRUST_REFRESH_S
 
 
@@ -75,16 +74,23 @@ class TlsContexts:
     """Creates TLS settings that present a maintained certificate, and trust its mount's issuers.
 
     Any CA that those have signed is trusted too, even a deleted intermediate. Revocation lists are
-    not checked. No method blocks or calls the server.
+    not checked, and only `allow` checks a spiffe mount's denials. No method blocks or calls the
+    server.
     """
 
     def __init__(
-        self, certificates: Handle[Certificate], trust: Handle[tuple[str, ...]], lifetime_s: float
+        self,
+        certificates: Handle[Certificate],
+        trust: Handle[Trust],
+        lifetime_s: float,
+        recheck_on: Sequence[Signal] = (),
     ) -> None:
         self._certificates = certificates
         self._trust = trust
         self._context = functools.lru_cache(maxsize=8)(_create_context)
         self._lifetime_s = lifetime_s
+        # The changes after which a server checks its open calls again.
+        self._recheck_on = recheck_on
 
     def server_context(
         self, *, verify_clients: bool = True, alpn_protocols: Iterable[str] = ()
@@ -94,13 +100,13 @@ class TlsContexts:
         With `verify_clients`, it requires TLS 1.3 and any certificate from the mount. Check the
         names in `getpeercert()` to admit only some clients. Do not change the context.
         """
-        protocols = to_names(alpn_protocols)
+        protocols, log = to_names(alpn_protocols), LimitedLog()
 
         def select(connection: ssl.SSLSocket | ssl.SSLObject, *_: object) -> int | None:
             try:
                 connection.context = self._current(True, verify_clients, protocols)
             except TenureError as error:
-                log.warning("rejected a TLS handshake: %s", error)
+                log.warning("rejected a TLS handshake", error)
                 return ssl.ALERT_DESCRIPTION_INTERNAL_ERROR
             return None
 
@@ -130,7 +136,13 @@ class TlsContexts:
         return server_options(self._lifetime_s)
 
     def _identity(self) -> Identity:
-        return Identity(self._certificates.current(), self._trust.current())
+        return Identity(self._certificates.current(), self._trust.current().roots)
+
+    def _peer_check(self, names: Sequence[str]) -> PeerCheck:
+        check = PeerCheck(self._certificates.current, self._trust.current, names)
+        for signal in self._recheck_on:
+            signal.add(check.recheck)
+        return check
 
     def _current(self, is_server: bool, verify: bool, alpn: tuple[str, ...]) -> ssl.SSLContext:
         return self._context(*self._identity(), is_server, verify, alpn)
@@ -151,11 +163,15 @@ class TlsSource(TlsContexts):
     def allow(self, *names: str) -> grpc.ServerInterceptor:
         """Returns a server interceptor that checks the client's name and expiry at each call.
 
-        A name is a DNS name, an IP address or a URI, and not a pattern. `"*"` admits every
-        certificate from the mount. A call is cancelled when its client's certificate expires. List
-        this interceptor first.
+        A name is a DNS name, an IP address or a URI such as a SPIFFE ID, and not a pattern. `"*"`
+        admits every certificate from the mount. A call is cancelled when its client's certificate
+        expires. List this interceptor first.
+
+        With a workload identity, it also rejects a client that is denied or whose issuer has left
+        the bundle, and cancels that client's open calls. It cancels all calls when the server's own
+        identity is dropped, or the source is closed.
         """
-        return Interceptor(PeerCheck(self._identity, names))
+        return Interceptor(self._peer_check(names))
 
     def grpc_channel(
         self,
@@ -170,7 +186,8 @@ class TlsSource(TlsContexts):
         The server's certificate must have `server_name` as a DNS name or IP address. `target` and
         `options` are those of `grpc.secure_channel`. Without a valid certificate, a call raises
         the error of `Handle.current`, and is not sent. The channel verifies the server only in the
-        handshake, and relies on the server to cancel calls when a certificate expires.
+        handshake, and relies on the server to cancel calls when a certificate expires. It does not
+        check denials, so it trusts a denied server until that server's certificate expires.
         """
         channel = Channel(self._identity, target, channel_options(server_name, options))
         return grpc.intercept_channel(channel, *interceptors)

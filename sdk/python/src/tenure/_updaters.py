@@ -13,11 +13,11 @@ from grpc import StatusCode
 from ._credentials import AwsCredential, DatabaseCredential, IdentityToken
 from ._errors import ConfigError, InvalidTokenError, NamespaceUnsupportedError, TenureError
 from ._handle import HandleWorker, T
-from ._lifetime import Lifetime
+from ._lifetime import SESSION_SCHEDULE, Lifetime, Schedule
 from ._login import Login, LoginWorker, is_lease_revoked
 from ._namespace import may_be_in_descendant
 from ._pki import Certificate
-from ._watch import KvWatch
+from ._watch import KvChanges, KvWatch
 from ._worker import Retry
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ _REJECTIONS = (
 class _Issued(Generic[C]):
     """A credential, its lease and the token that owns it."""
 
-    def __init__(self, issue: Callable[[Client], C], owner: Login) -> None:
+    def __init__(self, issue: Callable[[Client], C], owner: Login, schedule: Schedule) -> None:
         requested_at = time.monotonic()
         self.credential: C = issue(owner.client)
         credential: Credential = self.credential
@@ -52,7 +52,7 @@ class _Issued(Generic[C]):
         self.lease_id = lease.id if lease else ""
         if isinstance(credential, Certificate):
             self.name = f"the certificate {credential.serial_number}"
-            self.lifetime = Lifetime(time.monotonic(), _time_left(credential), renewable=False)
+            self.lifetime = Lifetime(time.monotonic(), _time_left(credential), False, schedule)
         elif isinstance(credential, IdentityToken):
             self.name = f"an identity token for {credential.client_id}"
             # The expiry time is rounded down to a whole second.
@@ -101,9 +101,12 @@ def _time_left(certificate: Certificate) -> float:
 class CredentialUpdater(HandleWorker[C]):
     """Renews a credential, and replaces it before its lease or its token expires."""
 
+    # The schedule of a certificate.
+    _schedule = SESSION_SCHEDULE
+
     def __init__(self, session: LoginWorker, issue: Callable[[Client], C]) -> None:
         self._issue: Callable[[Client], C] = issue
-        self._issued: _Issued[C] = session.with_login(lambda login: _Issued(issue, login))
+        self._issued: _Issued[C] = session.with_login(self._issue_with)
         self._retry = Retry()
         # The token of the last attempt to get a credential.
         self._attempted_with = self._issued.owner
@@ -134,6 +137,9 @@ class CredentialUpdater(HandleWorker[C]):
         issued = self._issued
         return min(issued.lifetime.renew_at, issued.next_lookup.at, self._replace_at(login))
 
+    def _issue_with(self, login: Login) -> _Issued[C]:
+        return _Issued(self._issue, login, self._schedule)
+
     def _replace_at(self, login: Login) -> float:
         issued = self._issued
         due = 0 if issued.credential is self._unwanted else issued.lifetime.replace_at
@@ -146,7 +152,7 @@ class CredentialUpdater(HandleWorker[C]):
             self._fail(self.session.error or InvalidTokenError("the session is logging in again"))
             return
         try:
-            issued = _Issued(self._issue, login)
+            issued = self._issue_with(login)
         except TenureError as error:
             self.session.check_error(login, error)
             self._fail(error)
@@ -158,23 +164,19 @@ class CredentialUpdater(HandleWorker[C]):
     def _fail(self, error: TenureError) -> None:
         self.error = error
         self._retry.failed(error, self.expires_at())
-        if not self.is_stopped:
-            log.warning("failed to replace a credential: %s", error)
+        self.warn("failed to replace a credential", error)
 
 
-class SecretUpdater(HandleWorker[T]):
-    """Reads a secret after each change that a watch reports, or polls it without a watch."""
+class WatchUpdater(HandleWorker[T]):
+    """Reads a value after each change that a watch reports, or polls it without a watch."""
 
-    def __init__(
-        self, session: LoginWorker, read: Callable[[Client], T], watch: Callable[[], KvWatch]
-    ) -> None:
-        super().__init__(session, session.with_login(lambda login: read(login.client)))
-        self._read = read
+    def __init__(self, session: LoginWorker, value: T, watch: Callable[[], KvWatch]) -> None:
+        super().__init__(session, value)
         self._new_watch = watch
         self._watch = watch()
         self._login = session.login
         self._watch_retry = Retry()
-        # Set while the secret must be read.
+        # Set while the value must be read.
         self._read_retry: Retry | None = None
 
     def step(self) -> float:
@@ -194,15 +196,38 @@ class SecretUpdater(HandleWorker[T]):
             return math.inf
         except TenureError as error:
             log.debug("failed to watch a secret; polling it: %s", error)
+            self._on_watch(error)
             self._watch, self._read_retry = self._new_watch(), Retry()
             self._watch_retry.postpone(_POLL_MAX_S)
             return 0
+        self._on_watch(changes)
         if changes.is_state or changes.events or self.error is not None:
             self._read_retry = Retry()
         # Only a watch that stays open resets the backoff.
         if not changes.is_state:
             self._watch_retry = Retry()
         return 0
+
+    def _on_watch(self, result: KvChanges | TenureError) -> None:
+        """Receives each result of the watch, before the read that it causes."""
+
+    def _refresh(self, retry: Retry) -> None:
+        """Reads the value, and either clears `_read_retry` or postpones `retry`."""
+        raise NotImplementedError
+
+    def stop(self) -> None:
+        super().stop()
+        self._watch.close()
+
+
+class SecretUpdater(WatchUpdater[T]):
+    """Follows a secret, and withdraws it if the server rejects the read."""
+
+    def __init__(
+        self, session: LoginWorker, read: Callable[[Client], T], watch: Callable[[], KvWatch]
+    ) -> None:
+        super().__init__(session, session.with_login(lambda login: read(login.client)), watch)
+        self._read = read
 
     def _refresh(self, retry: Retry) -> None:
         """Reads the secret. The value stays during an outage, and while the session logs in."""
@@ -221,12 +246,7 @@ class SecretUpdater(HandleWorker[T]):
             else:
                 self.error = error
             retry.failed(error)
-            if not self.is_stopped:
-                log.warning("failed to read a secret: %s", error)
-
-    def stop(self) -> None:
-        super().stop()
-        self._watch.close()
+            self.warn("failed to read a secret", error)
 
 
 def _is_rejection(error: TenureError) -> bool:

@@ -8,6 +8,7 @@ import threading
 import time
 
 from ._errors import ConfigError, TenureError
+from ._limited_log import LimitedLog
 from ._transport import Backoff
 
 RETRY_FIRST_S = 0.25
@@ -31,6 +32,7 @@ class Worker:
         self.is_stopped = False
         self.pid = os.getpid()
         self._wake = threading.Event()
+        self._log = LimitedLog()
 
     def step(self) -> float:
         raise NotImplementedError
@@ -39,6 +41,11 @@ class Worker:
         thread = threading.Thread(target=self._run, name=f"tenure-{name}", daemon=True)
         _running[self] = thread
         thread.start()
+
+    def warn(self, event: str, error: TenureError) -> None:
+        """Logs a failure, unless it is a recent one's repetition, or the worker is stopped."""
+        if not self.is_stopped:
+            self._log.warning(event, error)
 
     def wake(self) -> None:
         self._wake.set()

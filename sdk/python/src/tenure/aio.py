@@ -24,7 +24,6 @@ from ._credentials import Lease
 from ._errors import ConfigError, DeadlineExceededError, TenureError
 from ._grpc_channel import AsyncChannel, Options, channel_options
 from ._grpc_interceptors import AsyncInterceptor
-from ._grpc_peers import PeerCheck
 from ._kv import AsyncKv as Kv
 from ._lease_watch import AsyncLeaseWatch as LeaseWatch
 from ._maintained_lease import AsyncMaintainedLease as MaintainedLease
@@ -171,7 +170,7 @@ class TlsSource(_tls.TlsContexts):
 
     def allow(self, *names: str) -> grpc.aio.ServerInterceptor:
         """Returns an interceptor for `grpc.aio.server`. See `tenure.TlsSource.allow`."""
-        return AsyncInterceptor(PeerCheck(self._identity, names))
+        return AsyncInterceptor(self._peer_check(names))
 
     def grpc_channel(
         self,
@@ -214,7 +213,9 @@ def _tls_method(
     async def start(self: Session, /, *args: P.args, **kwargs: P.kwargs) -> TlsSource:
         create = functools.partial(method, self._session, *args, **kwargs)
         source = await in_thread(create, _tls.TlsSource.close)
-        return TlsSource(source._certificates, source._trust, source._lifetime_s)
+        return TlsSource(
+            source._certificates, source._trust, source._lifetime_s, source._recheck_on
+        )
 
     return start
 
@@ -242,6 +243,7 @@ class Session:
     track_secret = _handle_method(_session.Session.track_secret)
     track_static_credential = _handle_method(_session.Session.track_static_credential)
     tls_source = _tls_method(_session.Session.tls_source)
+    workload_identity = _tls_method(_session.Session.workload_identity)
 
     async def close(self) -> None:
         """Stops the session and its handles. The token then expires at the end of its TTL."""
