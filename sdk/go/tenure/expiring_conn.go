@@ -8,6 +8,7 @@ package tenure
 // No other byte may be changed or reordered.
 
 import (
+	"context"
 	"io"
 	"net"
 	"sync"
@@ -35,10 +36,13 @@ type expiringConn struct {
 	drain, expire *time.Timer
 	// pipe is nil on a server.
 	pipe *io.PipeReader
+	// open ends when the connection is closed.
+	open       context.Context
+	markClosed context.CancelFunc
 }
 
 // newServerConn wraps conn, the TLS connection over raw.
-func newServerConn(conn, raw net.Conn, expiry time.Time) net.Conn {
+func newServerConn(conn, raw net.Conn, expiry time.Time) *expiringConn {
 	frames := &goAwayWriter{next: conn}
 	c := &expiringConn{Conn: conn, reader: conn, writer: frames}
 	c.schedule(frames, raw, expiry)
@@ -47,7 +51,7 @@ func newServerConn(conn, raw net.Conn, expiry time.Time) net.Conn {
 
 // newClientConn is like newServerConn. It reads through a pipe, so that an idle client is woken.
 // It is also drained when sourceClosed is closed.
-func newClientConn(conn, raw net.Conn, expiry time.Time, sourceClosed <-chan struct{}) net.Conn {
+func newClientConn(conn, raw net.Conn, expiry time.Time, sourceClosed <-chan struct{}) *expiringConn {
 	reader, writer := io.Pipe()
 	frames := &goAwayWriter{next: writer}
 	disconnected := make(chan struct{})
@@ -71,6 +75,7 @@ func newClientConn(conn, raw net.Conn, expiry time.Time, sourceClosed <-chan str
 
 // schedule leaves the calls in flight at least half of the remaining time.
 func (c *expiringConn) schedule(frames *goAwayWriter, raw net.Conn, expiry time.Time) {
+	c.open, c.markClosed = context.WithCancel(context.Background())
 	remaining := time.Until(expiry)
 	c.drain = time.AfterFunc(clamp(remaining/2-jitter(remaining/20), minDrainDelay, forever), frames.goAway)
 	// Closing the TLS connection could wait for a peer that does not read.
@@ -81,6 +86,7 @@ func (c *expiringConn) Read(p []byte) (int, error)  { return c.reader.Read(p) }
 func (c *expiringConn) Write(p []byte) (int, error) { return c.writer.Write(p) }
 
 func (c *expiringConn) Close() error {
+	c.markClosed()
 	c.drain.Stop()
 	c.expire.Stop()
 	if c.pipe != nil {

@@ -6,6 +6,8 @@ package tenure
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"regexp"
@@ -49,6 +51,10 @@ func checkName(side, name string) error {
 //
 // Each call checks the client's name and expiry. The server asks a client to reconnect well before
 // either certificate of its connection expires, and cancels the calls that are still running then.
+//
+// With a workload identity, the new and running calls of a denied client fail with
+// codes.PermissionDenied, or with codes.Unauthenticated if its CA was removed. The server does not
+// wait for the handlers of these calls to return.
 func (s *TLSSource) GRPCServerOptions(clientNames ...string) ([]grpc.ServerOption, error) {
 	check := peerCheck{source: s, names: append([]string(nil), clientNames...)}
 	if len(clientNames) == 0 {
@@ -65,8 +71,17 @@ func (s *TLSSource) GRPCServerOptions(clientNames ...string) ([]grpc.ServerOptio
 		return nil, ErrClosed
 	}
 
+	// The interceptors reject a denied client, because a failed handshake cannot carry a status.
+	config := s.ServerConfig()
+	verify := config.VerifyConnection
+	config.VerifyConnection = func(state tls.ConnectionState) error {
+		if err := verify(state); !errors.Is(err, errPeerRejected) {
+			return err
+		}
+		return nil
+	}
 	return []grpc.ServerOption{
-		grpc.Creds(newExpiringCredentials(s, s.ServerConfig())),
+		grpc.Creds(newExpiringCredentials(s, config)),
 		grpc.UnaryInterceptor(check.unary),
 		grpc.StreamInterceptor(check.stream),
 	}, nil
@@ -75,6 +90,9 @@ func (s *TLSSource) GRPCServerOptions(clientNames ...string) ([]grpc.ServerOptio
 // GRPCDialOption returns the credentials of a gRPC client, which verify the server as ClientConfig
 // does. The client reconnects well before either certificate of its connection expires, and
 // cancels the calls that are still running then. Closing the source drains the connections.
+//
+// With a workload identity, serverName can be a SPIFFE ID. If the server is denied or its CA is
+// removed, the client sends it nothing more, and new and running calls fail with codes.Unavailable.
 //
 // If serverName is invalid, calls fail with codes.Unavailable and the reason.
 func (s *TLSSource) GRPCDialOption(serverName string) grpc.DialOption {
@@ -91,36 +109,33 @@ type peerCheck struct {
 }
 
 func (c peerCheck) unary(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	if err := c.admit(ctx); err != nil {
-		return nil, err
-	}
-	return next(ctx, request)
+	return c.serve(ctx, func() (any, error) { return next(ctx, request) })
 }
 
 func (c peerCheck) stream(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-	if err := c.admit(stream.Context()); err != nil {
-		return err
-	}
-	return next(server, stream)
+	_, err := c.serve(stream.Context(), func() (any, error) { return nil, next(server, stream) })
+	return err
 }
 
-func (c peerCheck) admit(ctx context.Context) error {
+// serve calls handler if the client is admitted.
+func (c peerCheck) serve(ctx context.Context, handler func() (any, error)) (any, error) {
 	var info credentials.TLSInfo
 	if client, ok := peer.FromContext(ctx); ok {
 		info, _ = client.AuthInfo.(credentials.TLSInfo)
 	}
-	switch chain := info.State.PeerCertificates; {
+	chain := info.State.PeerCertificates
+	switch {
 	case len(chain) == 0:
-		return status.Error(codes.Unauthenticated, "the client presented no valid certificate")
+		return nil, status.Error(codes.Unauthenticated, "the client presented no valid certificate")
 	case !time.Now().Before(chain[0].NotAfter):
-		return status.Error(codes.Unauthenticated, "the client's certificate has expired")
+		return nil, status.Error(codes.Unauthenticated, "the client's certificate has expired")
 	case !c.admitsAnyName && !hasName(chain[0], c.names):
-		return status.Error(codes.PermissionDenied, "the client's certificate has none of the allowed names")
+		return nil, status.Error(codes.PermissionDenied, "the client's certificate has none of the allowed names")
 	}
 	if _, err := c.source.certificates.Current(); err != nil {
-		return status.Error(codes.Unavailable, "the server has no valid certificate")
+		return nil, status.Error(codes.Unavailable, "the server has no valid certificate")
 	}
-	return nil
+	return c.source.trust.runUnlessRejected(chain[0], handler)
 }
 
 // expiringCredentials are TLS credentials that close a connection when its certificates expire.
@@ -145,51 +160,64 @@ func (c expiringCredentials) Clone() credentials.TransportCredentials {
 
 // certificate returns the source's certificate. A renewal precedes the expiry, so an expired
 // certificate indicates an outage, and waiting would only use up the deadlines of calls.
-func (c expiringCredentials) certificate(ctx context.Context) (*tls.Certificate, error) {
+func (c expiringCredentials) certificate(ctx context.Context) (Certificate, error) {
 	if latest, _, err := c.source.certificates.state(); err != nil && time.Now().After(latest.value.Leaf.NotAfter) {
-		return nil, err
+		return Certificate{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxReplacementWait)
 	defer cancel()
-	return c.source.wait(ctx)
+	return c.source.certificates.Wait(ctx)
 }
 
 func (c expiringCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	var own *tls.Certificate
+	var own Certificate
 	config := c.config.Clone()
 	config.GetCertificate = func(hello *tls.ClientHelloInfo) (_ *tls.Certificate, err error) {
 		own, err = c.certificate(hello.Context())
-		return own, err
+		return own.TLS(), err
 	}
 	conn, info, err := credentials.NewTLS(config).ServerHandshake(raw)
 	if err != nil {
 		return nil, nil, err
 	}
-	return newServerConn(conn, raw, firstExpiry(own, info)), info, nil
+	secured := newServerConn(conn, raw, firstExpiry(own, info))
+	secured.guard(c.source.trust, own, peerCertificate(info))
+	return secured, info, nil
 }
 
 func (c expiringCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	if c.nameErr != nil {
 		return nil, nil, c.nameErr
 	}
-	var own *tls.Certificate
+	var own Certificate
 	config := c.config.Clone()
 	config.GetClientCertificate = func(request *tls.CertificateRequestInfo) (_ *tls.Certificate, err error) {
 		own, err = c.certificate(request.Context())
-		return own, err
+		if isDenial(err) {
+			// grpc-go fails the waiting calls with this status.
+			err = status.Error(codes.PermissionDenied, err.Error())
+		}
+		return own.TLS(), err
 	}
 	conn, info, err := credentials.NewTLS(config).ClientHandshake(ctx, authority, raw)
 	if err != nil {
 		return nil, nil, err
 	}
-	return newClientConn(conn, raw, firstExpiry(own, info), c.source.certificates.scope.ctx.Done()), info, nil
+	secured := newClientConn(conn, raw, firstExpiry(own, info), c.source.certificates.scope.ctx.Done())
+	secured.guard(c.source.trust, own, peerCertificate(info))
+	return secured, info, nil
 }
 
-// firstExpiry returns when the first certificate of a handshake expires. own is nil if the server
-// requested none. The verifier has rejected a peer without one.
-func firstExpiry(own *tls.Certificate, info credentials.AuthInfo) time.Time {
-	expiry := info.(credentials.TLSInfo).State.PeerCertificates[0].NotAfter
-	if own != nil && own.Leaf.NotAfter.Before(expiry) {
+// peerCertificate needs a completed handshake, in which the verifier has rejected a peer without one.
+func peerCertificate(info credentials.AuthInfo) *x509.Certificate {
+	return info.(credentials.TLSInfo).State.PeerCertificates[0]
+}
+
+// firstExpiry returns when the first certificate of a handshake expires. own is zero if the server
+// requested none.
+func firstExpiry(own Certificate, info credentials.AuthInfo) time.Time {
+	expiry := peerCertificate(info).NotAfter
+	if own.Leaf != nil && own.Leaf.NotAfter.Before(expiry) {
 		return own.Leaf.NotAfter
 	}
 	return expiry

@@ -48,22 +48,33 @@ func normalizePEM(content []byte) ([]byte, error) {
 
 // certificatePool returns a pool of every certificate in the result of normalizePEM.
 func certificatePool(content []byte) (*x509.CertPool, error) {
-	pool, count := x509.NewCertPool(), 0
+	certificates, err := parseCertificates(content)
+	if err != nil {
+		return nil, err
+	}
+	pool := x509.NewCertPool()
+	for _, certificate := range certificates {
+		pool.AddCert(certificate)
+	}
+	return pool, nil
+}
+
+// parseCertificates returns at least one certificate. Its errors lack a subject.
+func parseCertificates(content []byte) (certificates []*x509.Certificate, _ error) {
 	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {
 			continue
 		}
-		count++
 		certificate, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, fmt.Errorf("has a malformed PEM certificate (number %d): %w", count, err)
+			return nil, fmt.Errorf("has a malformed PEM certificate (number %d): %w", len(certificates)+1, err)
 		}
-		pool.AddCert(certificate)
+		certificates = append(certificates, certificate)
 	}
-	if count == 0 {
+	if len(certificates) == 0 {
 		return nil, errors.New("contains no PEM certificate")
 	}
-	return pool, nil
+	return certificates, nil
 }
 
 // readPEM returns a file of certificates or keys, in a form of which Go's readers skip nothing.

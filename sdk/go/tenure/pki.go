@@ -31,6 +31,8 @@ type Certificate struct {
 	Lease Lease
 
 	pair *tls.Certificate
+	// withdrawn is closed when a workload identity must no longer be used. Renewals share it.
+	withdrawn chan struct{}
 }
 
 // TLS returns the certificate for a [tls.Config].
@@ -68,15 +70,20 @@ func (c *Client) IssueCertificate(ctx context.Context, request CertificateReques
 	if err := response.Data.Decode(&issued); err != nil {
 		return Certificate{}, err
 	}
-	chain := strings.Join(append([]string{issued.Certificate}, issued.Chain...), "\n") + "\n"
-	pair, err := tls.X509KeyPair([]byte(chain), []byte(issued.Key))
+	return newCertificate(append([]string{issued.Certificate}, issued.Chain...), issued.Key, response.Lease)
+}
+
+// newCertificate parses a PEM certificate, followed by its CAs, and checks that it matches the key.
+func newCertificate(certificates []string, key string, lease Lease) (Certificate, error) {
+	chain := strings.Join(certificates, "\n") + "\n"
+	pair, err := tls.X509KeyPair([]byte(chain), []byte(key))
 	if err == nil {
 		pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0])
 	}
 	if err != nil {
 		return Certificate{}, fmt.Errorf("tenure: failed to parse the issued certificate: %w", err)
 	}
-	return Certificate{pair.Leaf, chain, NewSecret(issued.Key), response.Lease, &pair}, nil
+	return Certificate{Leaf: pair.Leaf, CertificatePEM: chain, PrivateKeyPEM: NewSecret(key), Lease: lease, pair: &pair}, nil
 }
 
 func (r CertificateRequest) mount() string { return orDefault(strings.Trim(r.Mount, "/"), "pki") }

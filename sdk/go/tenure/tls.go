@@ -7,29 +7,43 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"google.golang.org/grpc/status"
 )
 
-// TLSSource provides TLS configurations whose certificate is issued and renewed by a pki mount, and
-// that trust only certificates signed directly by that mount's current issuers. It runs until it,
-// its session or its client is closed.
+// errPeerRejected is the handshake error of a valid certificate that the trust list rejects.
+var errPeerRejected = errors.New("tenure: rejected the peer")
+
+// TLSSource provides TLS configurations whose certificate is issued and renewed by a pki or spiffe
+// mount, and that trust only certificates signed directly by that mount's current issuers. It runs
+// until it, its session or its client is closed.
 //
-// It follows the rotation of the mount's CAs. It does not check revocation lists.
+// It follows the rotation of the mount's CAs. It does not check revocation lists, but a source from
+// [Session.WorkloadIdentity] rejects denied peers. A [tls.Config] does so only in the handshake.
 type TLSSource struct {
 	certificates *Handle[Certificate]
 	trust        *trustStore
 }
 
-// NewTLSSource issues a certificate, and reads the mount's CA certificates.
+// NewTLSSource issues a certificate from a pki mount, and reads the mount's CA certificates.
 func (s *Session) NewTLSSource(ctx context.Context, request CertificateRequest) (*TLSSource, error) {
 	certificates, err := s.MaintainCertificate(ctx, request)
 	if err != nil {
 		return nil, err
 	}
-	trust, err := newTrustStore(ctx, certificates, s.anonymous, request.mount())
-	if err != nil {
+	trust := newTrustStore(certificates.scope, s.anonymous, request.mount())
+	if err := trust.load(ctx); err != nil {
 		_ = certificates.Close()
 		return nil, err
 	}
+	trust.keepRefreshed(trustRefreshInterval, func(ctx context.Context) error {
+		current, _, _ := certificates.state()
+		err := trust.load(ctx)
+		if err == nil {
+			trust.replaceIfUntrusted(current)
+		}
+		return err
+	})
 	return &TLSSource{certificates, trust}, nil
 }
 
@@ -99,7 +113,13 @@ func (s *TLSSource) verifier(usage x509.ExtKeyUsage, names []string) func(tls.Co
 		if len(names) > 0 && !hasName(state.PeerCertificates[0], names) {
 			return fmt.Errorf("tenure: the peer's certificate has none of the names %q", names)
 		}
-		return s.trust.verify(state.PeerCertificates[0], usage)
+		if err := s.trust.verify(state.PeerCertificates[0], usage); err != nil {
+			return err
+		}
+		if err := s.trust.checkPeer(parseSVID(state.PeerCertificates[0])); err != nil {
+			return fmt.Errorf("%w: %s", errPeerRejected, status.Convert(err).Message())
+		}
+		return nil
 	}
 }
 

@@ -44,33 +44,35 @@ func track[T any](ctx context.Context, s *Session, kv KV, path string, read func
 	}
 	t := tracker[T]{newHandle(s, &entry[T]{value: first}), read}
 	t.handle.scope.spawn(func(ctx context.Context) {
-		for delays := (backoff{firstRetry}); ctx.Err() == nil; {
-			attempted, _, _ := s.state()
-			err := t.follow(ctx, kv.Watch(ctx, path, OmitData()), &delays)
-			s.log.Debug("stopped watching a secret", "path", path, "error", err)
-			t.refresh(ctx)
-			sleep(ctx, delays.next(maxPollInterval), attempted.replaced)
-		}
+		watchPath(ctx, s, kv, path, func(changes KVChanges, err error) {
+			if err != nil || changes.IsState || len(changes.Events) > 0 || t.handle.LastError() != nil {
+				t.refresh(ctx)
+			}
+		})
 	})
 	return t.handle, nil
 }
 
-// follow reads the secret after each change, until the watch fails.
-func (t tracker[T]) follow(ctx context.Context, watch *KVWatch, delays *backoff) error {
-	defer watch.Close()
-	watch.stream.timeout = watch.stream.client.transport.attemptTimeout
-	for {
+// watchPath reports each batch of a watch without data, and each failure, after which it starts a new
+// watch. It returns when ctx ends.
+func watchPath(ctx context.Context, s *Session, kv KV, path string, report func(KVChanges, error)) {
+	for delays := (backoff{firstRetry}); ctx.Err() == nil; {
+		attempted, _, _ := s.state()
+		watch := kv.Watch(ctx, path, OmitData())
+		watch.stream.timeout = kv.client.transport.attemptTimeout
 		changes, err := watch.Next()
-		if err != nil {
-			return err
+		for ; err == nil; changes, err = watch.Next() {
+			report(changes, nil)
+			// Only a watch that stays open resets the backoff.
+			if !changes.IsState {
+				delays = backoff{firstRetry}
+			}
 		}
-		if changes.IsState || len(changes.Events) > 0 || t.handle.LastError() != nil {
-			t.refresh(ctx)
-		}
-		// Only a watch that stays open resets the backoff.
-		if !changes.IsState {
-			*delays = backoff{firstRetry}
-		}
+		_ = watch.Close()
+
+		s.log.Debug("stopped watching a secret", "path", path, "error", err)
+		report(KVChanges{}, err)
+		sleep(ctx, delays.next(maxPollInterval), attempted.replaced)
 	}
 }
 

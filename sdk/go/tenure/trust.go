@@ -16,7 +16,7 @@ const (
 	minTrustRefreshInterval = time.Second
 )
 
-// trustStore holds the CA certificates of a pki mount. It trusts only certificates that an issuer
+// trustStore holds the CA certificates of a mount. It trusts only certificates that an issuer
 // whose key the mount has signed directly. A peer's chain is ignored: it could hold a deleted
 // intermediate, or any other CA that an issuer has signed.
 type trustStore struct {
@@ -24,35 +24,34 @@ type trustStore struct {
 	client *Client
 	mount  string
 	roots  atomic.Pointer[x509.CertPool]
+	// list is nil for a pki mount, which has no denials.
+	list atomic.Pointer[trustList]
 	// wanted requests a refresh.
 	wanted chan struct{}
 	// next is closed when the next refresh to start has finished.
 	next atomic.Pointer[chan struct{}]
 }
 
-// newTrustStore returns a store that is refreshed until own, the handle of the local certificate, is closed.
-func newTrustStore(ctx context.Context, own *Handle[Certificate], client *Client, mount string) (*trustStore, error) {
-	t := &trustStore{scope: own.scope, client: client, mount: mount, wanted: make(chan struct{}, 1)}
-	if err := t.load(ctx); err != nil {
-		return nil, err
-	}
+func newTrustStore(scope *scope, client *Client, mount string) *trustStore {
+	t := &trustStore{scope: scope, client: client, mount: mount, wanted: make(chan struct{}, 1)}
 	first := make(chan struct{})
 	t.next.Store(&first)
+	return t
+}
+
+// keepRefreshed calls refresh at an interval and on request, until the scope is closed.
+func (t *trustStore) keepRefreshed(interval time.Duration, refresh func(context.Context) error) {
 	t.scope.spawn(func(ctx context.Context) {
-		for sleep(ctx, trustRefreshInterval, t.wanted) {
+		for sleep(ctx, interval, t.wanted) {
 			next := make(chan struct{})
 			done := t.next.Swap(&next)
-			current, _, _ := own.state()
-			if err := t.load(ctx); err == nil {
-				t.replaceIfUntrusted(current)
-			} else if ctx.Err() == nil {
-				client.transport.log.Warn("failed to refresh the trusted CA certificates", "error", err)
+			if err := refresh(ctx); err != nil && ctx.Err() == nil {
+				t.client.transport.log.Warn("failed to refresh the trusted CA certificates", "error", err)
 			}
 			close(*done)
 			sleep(ctx, minTrustRefreshInterval, nil)
 		}
 	})
-	return t, nil
 }
 
 // replaceIfUntrusted starts the replacement of a certificate whose issuer was deleted, because
@@ -64,7 +63,7 @@ func (t *trustStore) replaceIfUntrusted(certificate *entry[Certificate]) {
 	}
 }
 
-// load reads the issuers, which needs no token. They stay unchanged during an outage.
+// load reads a pki mount's issuers, which needs no token. They stay unchanged during an outage.
 func (t *trustStore) load(ctx context.Context) error {
 	roots := x509.NewCertPool()
 	issuers, err := t.client.List(ctx, t.mount+"/issuers")
@@ -124,4 +123,42 @@ func (t *trustStore) verify(peer *x509.Certificate, usage x509.ExtKeyUsage) erro
 		return fmt.Errorf("tenure: failed to verify the peer's certificate with the issuers of %s: %w", t.mount, err)
 	}
 	return nil
+}
+
+// replaceList stores the roots last, so that checkPeer knows every CA that verify accepts.
+func (t *trustStore) replaceList(list *trustList) {
+	previous := t.list.Swap(list)
+	t.roots.Store(list.roots)
+	if previous != nil {
+		close(previous.replaced)
+	}
+}
+
+// checkPeer returns a gRPC status if the current list rejects a peer. It logs each name once per list.
+func (t *trustStore) checkPeer(peer svid) error {
+	list := t.list.Load()
+	err := list.check(peer)
+	if err != nil {
+		if _, isLogged := list.logged.LoadOrStore(peer.spiffeID, true); !isLogged {
+			t.client.transport.log.Warn("rejected a peer", "spiffe_id", peer.spiffeID, "entity_id", peer.entityID, "error", err)
+		}
+	}
+	return err
+}
+
+// awaitRejection returns the error of checkPeer once there is one, or nil once either channel is closed.
+func (t *trustStore) awaitRejection(peer svid, done, withdrawn <-chan struct{}) error {
+	for {
+		replaced := t.list.Load().replaced
+		if err := t.checkPeer(peer); err != nil {
+			return err
+		}
+		select {
+		case <-replaced:
+		case <-done:
+			return nil
+		case <-withdrawn:
+			return nil
+		}
+	}
 }
