@@ -85,6 +85,8 @@ enum Run {
     Namespaces(runs::namespaces::Arguments),
     /// Measure the leader's CPU time for reads that non-voters serve
     Replicas(runs::replicas::Arguments),
+    /// Measure the minting of SPIFFE identities beside OpenBao, and the delay of a denial
+    Identities(runs::identities::Arguments),
     /// Measure the rotation and download of a large CRL
     Crl(runs::crl::Arguments),
     /// Apply full load for several minutes, and fail on a spurious election
@@ -135,6 +137,7 @@ async fn run_benchmark(run: Run, dir: Option<PathBuf>) -> Outcome<()> {
         Run::Transit(arguments) => runs::transit::run(arguments, &dir).await,
         Run::Namespaces(arguments) => runs::namespaces::run(arguments, &dir).await,
         Run::Replicas(arguments) => runs::replicas::run(arguments, &dir).await,
+        Run::Identities(arguments) => runs::identities::run(arguments, &dir).await,
         Run::Crl(arguments) => runs::crl::run(arguments, &dir).await,
         Run::Steady(arguments) => runs::steady::run(arguments, &dir).await,
     }

@@ -57,6 +57,12 @@ impl Deployment {
         })
     }
 
+    /// Returns the name and the token of each service.
+    pub fn services(&self) -> impl Iterator<Item = (&str, &str)> {
+        let services = self.dataset.services.iter().zip(&self.tokens.services);
+        services.map(|(service, token)| (service.name.as_str(), token.as_str()))
+    }
+
     /// Measures a workload and its CPU cost, with the clients spread over all nodes.
     ///
     /// # Errors
@@ -70,16 +76,32 @@ impl Deployment {
         if workload == Workload::PkiIssueRsa {
             empty_key_pool(&mut clients).await?;
         }
+
+        let measured = measured * workload.duration_factor();
+        self.measure_clients(clients, measured, workload.writes())
+            .await
+    }
+
+    /// Measures connected clients and their CPU cost. `writes` is whether they change stored data.
+    ///
+    /// # Errors
+    /// Fails if a node is down, or the operations were not audited.
+    pub async fn measure_clients(
+        &self,
+        clients: Vec<impl Worker>,
+        measured: Duration,
+        writes: bool,
+    ) -> Outcome<Sample> {
         self.cluster.truncate_audit_logs()?;
 
         // A warm-up would add to the CPU time. The median leaves out a round with cold caches.
         let window = Window {
             warm_up: Duration::ZERO,
-            measured: measured * workload.duration_factor(),
+            measured,
         };
         let cpu_before = self.cluster.cpu_time()?;
         let mut sample = measure(clients, window).await?;
-        if workload.writes() {
+        if writes {
             sleep(APPLY_TIME).await;
         }
 
@@ -88,14 +110,22 @@ impl Deployment {
         sample.cluster_cpu_us =
             (operations > 0).then(|| cpu.as_micros() as f64 / operations as f64);
 
+        self.check_audited(operations)?;
+        Ok(sample)
+    }
+
+    /// Empties the audit logs.
+    ///
+    /// # Errors
+    /// Fails if they were too small for this many operations.
+    pub fn check_audited(&self, operations: u64) -> Outcome<()> {
         let audited = self.cluster.truncate_audit_logs()?;
         if audited < operations * AUDIT_BYTES_MIN {
             return Err(format!(
                 "the audit logs have only {audited} bytes for {operations} operations"
             ));
         }
-
-        Ok(sample)
+        Ok(())
     }
 }
 

@@ -7,6 +7,7 @@ pub mod expiry;
 pub mod failover;
 pub mod fleet;
 pub mod growth;
+pub mod identities;
 pub mod interfaces;
 pub mod namespaces;
 pub mod ready;

@@ -56,7 +56,8 @@ fn describe_rows(tables: &[Table]) -> String {
     tables.iter().map(describe).collect::<Vec<_>>().join("\n")
 }
 
-fn parse_seconds(text: &str) -> Result<Duration, &'static str> {
+/// Parses a positive number of seconds.
+pub fn parse_seconds(text: &str) -> Result<Duration, &'static str> {
     text.parse()
         .ok()
         .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())

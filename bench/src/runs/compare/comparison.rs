@@ -1,10 +1,9 @@
 //! Measures servers in turn, and builds a table of their results and Tenure's ratios.
 
-use std::fmt::Display;
+use std::{fmt::Display, num::NonZeroUsize};
 
 use tenure_tests::server_cluster::Outcome;
 
-use super::Arguments;
 use crate::{report::Report, sample::Sample};
 
 /// A column that compares Tenure with the peer that does best by the same measure.
@@ -60,7 +59,7 @@ impl Comparison {
     /// `measure` takes a row and the index of a server. Returns each row's samples, by server.
     pub async fn run<R: Copy + Display>(
         &self,
-        arguments: &Arguments,
+        rounds: NonZeroUsize,
         rows: &[R],
         report: &mut Report,
         mut measure: impl AsyncFnMut(R, usize) -> Outcome<Sample>,
@@ -74,9 +73,7 @@ impl Comparison {
         let mut results = Vec::new();
         for row in rows {
             let label = row.to_string();
-            let samples = self.take_turns(arguments.rounds.get(), async |server| {
-                measure(*row, server).await
-            });
+            let samples = self.take_turns(rounds.get(), async |server| measure(*row, server).await);
             let samples = samples.await.map_err(|error| format!("{label}: {error}"))?;
 
             report.check_target(&label, "no failures on Tenure", samples[0].failures == 0);

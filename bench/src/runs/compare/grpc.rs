@@ -79,7 +79,12 @@ pub async fn run(arguments: &Arguments, dir: &Path, report: &mut Report) -> Outc
         ratios: &[Ratio::Rate],
     };
     table
-        .run(arguments, &arguments.selected_rows(), report, measure)
+        .run(
+            arguments.rounds,
+            &arguments.selected_rows(),
+            report,
+            measure,
+        )
         .await
         .map(drop)
 }

@@ -12,8 +12,11 @@ use std::path::Path;
 
 use tenure_tests::server_cluster::{Outcome, tenure_binary};
 
-pub use self::arguments::Arguments;
 use self::arguments::Table;
+pub use self::{
+    arguments::{Arguments, parse_seconds},
+    comparison::{Comparison, Ratio},
+};
 use super::print_version;
 use crate::report::Report;
 

@@ -53,7 +53,7 @@ pub async fn run(arguments: &Arguments, dir: &Path, report: &mut Report) -> Outc
     };
     let measure =
         async |row, server: usize| deployments[server].measure(row, arguments.seconds).await;
-    table.run(arguments, &rows, report, measure).await?;
+    table.run(arguments.rounds, &rows, report, measure).await?;
 
     println!(
         "\nThe leader's resident memory after the setup of {} services: {}.",

@@ -116,7 +116,7 @@ pub async fn run(arguments: &Arguments, dir: &Path, report: &mut Report) -> Outc
         ratios: &[Ratio::Rate],
     };
     let rows = arguments.selected_rows();
-    let results = table.run(arguments, &rows, report, measure).await?;
+    let results = table.run(arguments.rounds, &rows, report, measure).await?;
 
     if etcd.is_some() {
         for (row, samples) in rows.iter().zip(&results) {
