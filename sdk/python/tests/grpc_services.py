@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import grpc
+from grpc import StatusCode
+from support import TIMEOUT_S
 
 import tenure
 import tenure.aio
@@ -19,6 +21,27 @@ CALL_TYPES = ("unary_unary", "unary_stream", "stream_unary", "stream_stream")
 HOLD = b"hold"
 # After this request, a blocking method streams responses without a pause.
 FLOOD = b"flood"
+
+
+def method_of(channel: Any, service: str, call_type: str) -> Callable[[], Any]:
+    """Binds a method once, as a stub does."""
+    method = getattr(channel, call_type)(f"/{service}/{call_type}", _registered_method=True)
+    is_unary = call_type.startswith("unary")
+    return lambda: method(b"a" if is_unary else iter([b"a"]), timeout=TIMEOUT_S)
+
+
+def result_of(method: Callable[[], Any]) -> bytes | StatusCode:
+    """Returns the response of a blocking channel's method, or the code of its failure."""
+    try:
+        response = method()
+        return response if isinstance(response, bytes) else b"".join(response)
+    except grpc.RpcError as error:
+        return error.code()
+
+
+async def results_of(channel: grpc.Channel, service: str) -> set[bytes | StatusCode]:
+    methods = [method_of(channel, service, call_type) for call_type in CALL_TYPES]
+    return await asyncio.to_thread(lambda: set(map(result_of, methods)))
 
 
 class Service:

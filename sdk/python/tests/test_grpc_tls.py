@@ -10,14 +10,23 @@ import ssl
 import threading
 import time
 import unittest
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
 
 import grpc
 from grpc import StatusCode
-from grpc_services import CALL_TYPES, FLOOD, HOLD, Service, serve, serve_async
+from grpc_services import (
+    CALL_TYPES,
+    FLOOD,
+    HOLD,
+    Service,
+    method_of,
+    result_of,
+    results_of,
+    serve,
+    serve_async,
+)
 from support import TIMEOUT_S, create_ca, create_pki, eventually
 
 import tenure
@@ -27,27 +36,6 @@ from tenure._x509 import parse_certificate
 
 SERVER, CLIENT = "stock.svc.internal", "orders.svc.internal"
 SHORT_TTL_S = 4
-
-
-def method_of(channel: Any, service: str, call_type: str) -> Callable[[], Any]:
-    """Binds a method once, as a stub does."""
-    method = getattr(channel, call_type)(f"/{service}/{call_type}", _registered_method=True)
-    is_unary = call_type.startswith("unary")
-    return lambda: method(b"a" if is_unary else iter([b"a"]), timeout=TIMEOUT_S)
-
-
-def result_of(method: Callable[[], Any]) -> bytes | StatusCode:
-    """Returns the response of a blocking channel's method, or the code of its failure."""
-    try:
-        response = method()
-        return response if isinstance(response, bytes) else b"".join(response)
-    except grpc.RpcError as error:
-        return error.code()
-
-
-async def results_of(channel: grpc.Channel, service: str) -> set[bytes | StatusCode]:
-    methods = [method_of(channel, service, call_type) for call_type in CALL_TYPES]
-    return await asyncio.to_thread(lambda: set(map(result_of, methods)))
 
 
 async def read_all(call: Any) -> list[bytes]:
@@ -403,6 +391,20 @@ class GrpcTlsTest(unittest.IsolatedAsyncioTestCase):
             with self.assertRaisesRegex(tenure.ConfigError, "server name"):
                 source.grpc_channel("a:1", name)
 
+    async def test_a_server_name_is_sent_without_its_trailing_dot(self) -> None:
+        context, names = self.source(SERVER).server_context(), []
+        context.sni_callback = lambda _, name, __: names.append(name)
+        listener = self.stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        listener.settimeout(TIMEOUT_S)
+        target = f"127.0.0.1:{listener.getsockname()[1]}"
+        channel: Any = self.source(CLIENT).grpc_channel(target, f"{SERVER}.")
+        with channel:
+            call = channel.unary_unary("/a/b").future(b"")
+            with listener.accept()[0] as plain, contextlib.suppress(OSError):
+                context.wrap_socket(plain, server_side=True).close()
+            call.cancel()
+        self.assertEqual(names, [SERVER])
+
     async def test_an_empty_role_is_reported(self) -> None:
         with self.assertRaisesRegex(tenure.ConfigError, "role"):
             self.session.tls_source("", SERVER, mount=self.mount)
@@ -441,7 +443,7 @@ class GrpcTlsTest(unittest.IsolatedAsyncioTestCase):
             self.assertRaisesRegex(tenure.ConfigError, "names", source.allow, *names)
         for name in ("*.svc.internal", "spiffe://example.com/*"):
             self.assertRaisesRegex(tenure.ConfigError, "patterns", source.allow, "*", name)
-        for name in ("", "spiffe://example.com/stock"):
+        for name in ("", ".", "spiffe://example.com/stock"):
             self.assertRaisesRegex(tenure.ConfigError, "DNS", source.grpc_channel, "a:1", name)
         with self.assertRaisesRegex(tenure.ConfigError, "conflicts"):
             source.grpc_channel("a:1", SERVER, options=[("grpc.ssl_target_name_override", "a")])
