@@ -1,4 +1,4 @@
-//! Keeps a restarted node from accepting replaced key shares.
+//! Keeps a restarted node from accepting replaced key shares, or reporting that it has none.
 //!
 //! After a power loss, a node without a quorum applies its log only up to the last commit index that
 //! reached its disk. That index is normally written with the next entry, which may never come.

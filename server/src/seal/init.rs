@@ -27,6 +27,7 @@ use tonic::Code;
 
 use super::{
     Sealer,
+    durability::persist_key_changes,
     pgp::{self, PgpKey},
     provider::encrypt_and_verify,
 };
@@ -410,6 +411,7 @@ impl Sealer {
         // The simulator lowers the version in some runs, to raise it later under faults.
         txn.raise_cluster_version = Some(tenure_platform::limit!(CLUSTER_VERSION));
         self.node.submit(txn, deadline).await?;
+        persist_key_changes(&self.node).await;
 
         Ok(InitKeys {
             shares: key_shares,
