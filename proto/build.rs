@@ -127,6 +127,8 @@ const SECRET_MESSAGES: &[&str] = &[
     ".tenure.v1.IssueDatabaseCredentialResponse",
     ".tenure.v1.IssueAwsCredentialRequest",
     ".tenure.v1.IssueAwsCredentialResponse",
+    ".tenure.v1.IssueSvidRequest",
+    ".tenure.v1.IssueSvidResponse",
     ".tenure.v1.LoginAppRoleRequest",
     ".tenure.v1.LoginKubernetesRequest",
     ".tenure.v1.LoginUserpassRequest",

@@ -24,10 +24,11 @@ use crate::{
     password_policy::Policy,
     secrets::{
         database::plugins::Plugin,
-        pki::{private_key::KeyPair, revocation::ocsp::OcspRequest, syntax},
+        pki::{revocation::ocsp::OcspRequest, syntax},
         ssh,
         transit::{backup_format, key::split_prefix},
     },
+    x509::private_key::KeyPair,
     x509::{
         asn1::{self, Element},
         certificate::{Csr, Signed},

@@ -12,6 +12,7 @@ mod framework;
 #[doc(hidden)]
 pub mod fuzz;
 pub mod identity;
+mod jose;
 pub mod json;
 pub mod limits;
 mod password_policy;
@@ -31,6 +32,7 @@ pub use dispatch::{
     credentials::{
         credential_revocation, credential_ttls, renew_credential, revoke_local_credentials,
     },
+    entities::run_entity_hooks,
     locked_users::{LockedUser, ManageLockedUsers, locked_users, unlock_user},
     login_result::{FailedLogin, LoginUser, MfaRequirement, PlannedLogin},
     names::find_name,

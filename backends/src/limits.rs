@@ -263,6 +263,16 @@ pub const IDENTITY_VERIFICATION_PERIODS_MAX: u64 = 10;
 pub const IDENTITY_KEYS_CACHE_SECONDS_MAX: u32 = 300;
 /// Maximum size of the claims that a template adds to an identity token.
 pub const IDENTITY_CLAIMS_BYTES_MAX: usize = 256 << 10;
+/// Maximum size of a SPIFFE ID, from its specification.
+pub const SPIFFE_ID_BYTES_MAX: usize = 2_048;
+/// Maximum DNS names of a spiffe role, and audiences of a JWT.
+pub const SPIFFE_NAMES_MAX: usize = 64;
+/// Maximum denied names of a spiffe mount. Every service holds the list.
+pub const SPIFFE_DENIED_NAMES_MAX: u64 = 10_000;
+/// Maximum CAs, and JWT keys, in the bundle of a spiffe mount.
+pub const SPIFFE_AUTHORITIES_MAX: usize = 16;
+/// Minimum lifetime of a spiffe mount's keys. The task that rotates them runs once a minute.
+pub const SPIFFE_KEY_SECONDS_MIN: u64 = 600;
 /// Maximum number of servers of an ldap mount.
 pub const LDAP_URLS_MAX: usize = 32;
 /// Maximum size of an LDAP filter template.

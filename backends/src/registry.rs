@@ -30,6 +30,7 @@ pub static ALL: &[&Backend] = &[
     &secrets::totp::BACKEND,
     &secrets::pki::BACKEND,
     &secrets::ssh::BACKEND,
+    &secrets::spiffe::BACKEND,
     &identity::BACKEND,
     &identity::mfa::VALIDATION,
     &password_policy::BACKEND,

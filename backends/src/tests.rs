@@ -201,7 +201,7 @@ fn tables_are_well_formed() {
                 );
                 assert!(
                     backend.kind == MountKind::Auth
-                        || ["identity", "login-mfa", "pki", "ssh"].contains(&name),
+                        || ["identity", "login-mfa", "pki", "spiffe", "ssh"].contains(&name),
                     "{name} {path}: only logins and public keys need no token"
                 );
             }
@@ -433,6 +433,7 @@ fn unmounting_leaves_nothing() {
                 // The totp fields are mutually exclusive.
                 let valid_data = match backend.name {
                     "totp" => json!({"key": "GEZDGNBV"}),
+                    "spiffe" => json!({"trust_domain": "example.org"}),
                     "kubernetes" => {
                         data_without(endpoint, "bound_service_account_namespace_selector")
                     }

@@ -117,6 +117,8 @@ redacted_debug! {
         mount, role, ttl, role_arn, role_session_name, sts, request_id
     );
     IssueAwsCredentialResponse: (secret_key, session_token) (access_key, arn, lease, warnings);
+    IssueSvidRequest: (csr) (mount, role);
+    IssueSvidResponse: (private_key) (spiffe_id, expire_time, bundle_sequence, warnings);
     LoginAppRoleRequest: (role_id, secret_id) (mount);
     LoginKubernetesRequest: (jwt) (mount, role);
     LoginUserpassRequest: (password) (mount, username);

@@ -60,6 +60,7 @@ const WRITES: &[(&str, &str)] = &[
     ("pki/roles/NAME", "{}"),
     ("!pki/root/generate/internal", r#"{"common_name":"CA","key_type":"ec"}"#),
     ("secret/config", "{}"),
+    ("spiffe/role/NAME", r#"{"template":"{\"sub\":\"/a\"}"}"#),
     ("ssh/roles/NAME", r#"{"key_type":"ca","allow_user_certificates":true}"#),
     ("transit/config/keys", "{}"),
     ("transit/keys/NAME", "{}"),
@@ -125,7 +126,7 @@ fn mount_of(path: &str) -> String {
 async fn prepare(server: &mut DevServer) -> TestResult<Value> {
     for (group, kinds) in [
         ("auth", "approle aws cert github jwt kubernetes ldap userpass"),
-        ("mounts", "aws database kubernetes pki ssh totp transit"),
+        ("mounts", "aws database kubernetes pki spiffe ssh totp transit"),
     ] {
         for kind in kinds.split(' ') {
             let (path, body) = (format!("sys/{group}/{kind}"), json!({ "type": kind }));

@@ -742,6 +742,35 @@ def write_version_10(r: Recorder) -> None:
     r.read("transit/keys/imported")
     r.expect("POST", "transit/keys/imported/rotate", {}, status=400)
 
+    write_spiffe(r)
+
+
+def write_spiffe(r: Recorder) -> None:
+    """Writes a spiffe mount with a waiting CA, and each kind of denial."""
+    r.write("sys/mounts/spiffe", {"type": "spiffe"})
+    r.store("spiffe/config", {"trust_domain": "example.org", "jwt_issuer_url": "https://tenure.example"})
+    r.write("sys/policies/acl/workload", {"policy": 'path "spiffe/role/app/*" { capabilities = ["update"] }'})
+    role = {"template": '{"sub": "/{{identity.entity.name}}"}', "dns_names": "{{identity.entity.name}}.svc"}
+    r.store("spiffe/role/app", role | {"allowed_audiences": "stock", "use_jti_claim": True})
+    r.write("spiffe/rotate", {})
+
+    tokens = {}
+    for name in ("orders", "denied", "disabled"):
+        r.write(f"auth/userpass/users/{name}", {"password": name, "token_policies": "workload"})
+        login = r.write(f"auth/userpass/login/{name}", {"password": name})["auth"]
+        r.write(f"identity/entity/id/{login['entity_id']}", {"name": name, "disabled": name == "disabled"})
+        tokens[name] = login["client_token"]
+    r.write("spiffe/denied/denied", {})
+    r.write("spiffe/denied/orders", {})
+    r.node.call("DELETE", "spiffe/denied/orders")
+
+    r.read("spiffe/trust/current")
+    r.read("spiffe/denied", method="LIST")
+    minted = {"data": {"spiffe_id": "spiffe://example.org/orders"}}
+    r.expect("POST", "spiffe/role/app/mintx509", {}, token=tokens["orders"], response=minted)
+    r.expect("POST", "spiffe/role/app/mintjwt", {"audience": "stock"}, token=tokens["orders"])
+    r.expect("POST", "spiffe/role/app/mintx509", {}, token=tokens["denied"], status=403)
+
 
 def write_waiting_deletion(r: Recorder) -> None:
     """Deletes a namespace while expiration is held, so that the deletion cannot finish."""

@@ -4,6 +4,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod credentials;
+pub(crate) mod entities;
 pub(crate) mod locked_users;
 pub(crate) mod login;
 pub(crate) mod login_result;

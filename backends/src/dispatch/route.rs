@@ -11,6 +11,7 @@ use tenure_core::{
     types::{Path, limits::SECRET_DATA_BYTES_MAX, split_segments},
 };
 
+use super::entities::run_entity_hooks;
 use crate::framework::{
     backend::{self, Backend, Endpoint, LoginSupport, Reply, Verb},
     errors::too_large,
@@ -317,6 +318,7 @@ impl<'a> Target<'a> {
             ..Request::new(resolved.scope(context, caller), &body, random, calls)
         };
         let mut reply = (resolved.endpoint.run)(&mut request)?;
+        run_entity_hooks(context, &mut request.txn, request.random)?;
         reply
             .warnings
             .extend(unsupported::warning("fields", &ignored));

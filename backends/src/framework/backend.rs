@@ -10,7 +10,7 @@ use tenure_core::{
     policy::Operation,
     request_error::RequestError,
     token::TokenParams,
-    types::{ClusterVersion, Ttl, limits::SECRET_DATA_BYTES_MAX},
+    types::{ClusterVersion, EntityId, Ttl, limits::SECRET_DATA_BYTES_MAX},
 };
 use zeroize::Zeroizing;
 
@@ -36,6 +36,8 @@ pub type EndpointHandler = fn(&mut Request<'_>) -> Result<Reply, RequestError>;
 pub type Exists = fn(&Scope<'_>) -> Result<bool, RequestError>;
 /// Returns whether a condition holds for the request's path.
 pub type Condition = fn(&Scope<'_>) -> Result<bool, RequestError>;
+/// Acts on the IDs of entities that are being disabled, deleted or revoked.
+pub(crate) type EntityHook = fn(&mut Request<'_>, &[EntityId]) -> Result<(), RequestError>;
 /// Revalidates a login from its stored [`Login::renewal`] data.
 pub type Renew = fn(&mut Request<'_>, &[u8]) -> Result<Login, RequestError>;
 
@@ -83,6 +85,8 @@ pub struct Backend {
     pub issuing_writes: &'static [&'static str],
     /// Keeps a restore from reviving the credentials in a mount's records.
     pub(crate) restore: Option<RestoreHook>,
+    /// Runs on each mount in the transaction that ends the access of entities of its namespace.
+    pub(crate) end_entities: Option<EntityHook>,
     /// How its secrets are watched, if they can be.
     pub(crate) watch: Option<&'static WatchSupport>,
 }
@@ -118,6 +122,7 @@ impl Backend {
             configuration: Configuration::excluding(&[]),
             issuing_writes: &[],
             restore: None,
+            end_entities: None,
             watch: None,
         }
     }
@@ -193,6 +198,12 @@ impl Backend {
     /// Sets the hook that corrects a mount's records in a restore.
     pub(crate) const fn with_restore(mut self, hook: RestoreHook) -> Self {
         self.restore = Some(hook);
+        self
+    }
+
+    /// Sets the hook for entities that are disabled, deleted or revoked.
+    pub(crate) const fn with_entity_hook(mut self, hook: EntityHook) -> Self {
+        self.end_entities = Some(hook);
         self
     }
 

@@ -31,6 +31,7 @@ pub mod mysql_url;
 pub(crate) mod name_template;
 pub(crate) mod names;
 pub(crate) mod node_access;
+mod numbered;
 pub(crate) mod parameters;
 pub(crate) mod patch;
 pub(crate) mod pattern;

@@ -7,6 +7,7 @@ pub mod kubernetes;
 pub mod kv;
 pub mod pki;
 mod settings;
+pub mod spiffe;
 pub mod ssh;
 pub mod totp;
 pub mod transit;

@@ -81,6 +81,7 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
     ("kubernetes", "creds/a", "{}"),
     ("pki", "root/generate/internal", PKI_ROOT),
     ("pki", "issuer/default", r#"{"issuer_name":"a"}"#),
+    ("spiffe", "role/a", r#"{"template":"{\"sub\":\"/a\"}"}"#),
     ("ssh", "config/ca", r#"{"key_type":"ed25519"}"#),
     (
         "ssh",

@@ -185,6 +185,16 @@ pub(super) fn save(
     let stored = before.as_ref().map(|row| &row.value);
     history::update_index(view, txn, stored, &entity, random)?;
 
+    // A merge into a disabled entity disables the IDs that it adds.
+    let had_access =
+        |stored: &EntityRecord| !stored.disabled || stored.merged_ids != entity.merged_ids;
+    if entity.disabled && stored.is_some_and(had_access) {
+        txn.end_entities(
+            view.namespace(),
+            [&[entity.id], &entity.merged_ids[..]].concat(),
+        );
+    }
+
     let id = entity.id;
     upsert(view, txn, before, &id, entity, random)
 }

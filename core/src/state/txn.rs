@@ -1,7 +1,7 @@
 //! `Txn` collects the writes of a transaction, encrypting values as they are added. It neither
 //! reads nor commits.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -12,6 +12,7 @@ use super::{
 use crate::{
     barrier::{Barrier, BarrierError},
     random::Random,
+    types::{EntityId, Namespace},
 };
 
 /// One write to an opaque key.
@@ -48,6 +49,7 @@ pub struct Txn {
     /// Events that have not been encrypted into a write yet.
     events: Vec<Event>,
     secret_events: Vec<SecretEvent>,
+    ended_entities: BTreeMap<Namespace, Vec<EntityId>>,
     /// The leases and tokens created and removed, for quotas. See
     /// [`quota::update_lease_counts`](crate::quota::update_lease_counts).
     pub(crate) tally: Tally,
@@ -205,6 +207,20 @@ impl Txn {
         self.secret_events.push(event);
     }
 
+    /// Records that the transaction disables, deletes or revokes the entities with these IDs.
+    pub(crate) fn end_entities(&mut self, home: &Namespace, ids: Vec<EntityId>) {
+        self.ended_entities
+            .entry(home.clone())
+            .or_default()
+            .extend(ids);
+    }
+
+    /// Removes and returns the IDs of the entities that the transaction disables, deletes or
+    /// revokes, by namespace. Backends add their own writes for them.
+    pub fn take_ended_entities(&mut self) -> BTreeMap<Namespace, Vec<EntityId>> {
+        std::mem::take(&mut self.ended_entities)
+    }
+
     /// Encrypts all emitted events into one row per table. No event may be emitted afterwards.
     pub fn seal_events(
         &mut self,
@@ -271,6 +287,9 @@ impl Txn {
         self.ops.extend(other.ops);
         self.events.extend(other.events);
         self.secret_events.extend(other.secret_events);
+        for (home, ids) in other.ended_entities {
+            self.end_entities(&home, ids);
+        }
         self.tally.append(other.tally);
         self.mark_urgent(other.urgency);
     }

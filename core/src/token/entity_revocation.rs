@@ -267,6 +267,7 @@ fn write_tombstones(
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
     txn.mark_urgent(Urgency::Revocation);
+    txn.end_entities(home, ids.to_vec());
 
     for id in ids {
         let key = RevokedEntity::new(*id, home.id());

@@ -1,5 +1,6 @@
 //! The `TokenService` call that revokes all tokens of an entity.
 
+use tenure_backends::run_entity_hooks;
 use tenure_core::{
     state::{Txn, Urgency},
     token::{
@@ -48,10 +49,9 @@ impl Call for v1::RevokeEntityRequest {
                 revocation.preview(after.as_ref(), &stopwatch())?,
             )
         } else {
-            (
-                revocation.revoke(&mut SystemRandom)?,
-                EntityPreview::default(),
-            )
+            let mut txn = revocation.revoke(&mut SystemRandom)?;
+            run_entity_hooks(permit.context(), &mut txn, &mut SystemRandom)?;
+            (txn, EntityPreview::default())
         };
 
         let namesakes = match after {

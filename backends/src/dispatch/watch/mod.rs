@@ -26,7 +26,7 @@ use crate::framework::{
 const NOT_WATCHABLE: RequestError = RequestError::new(
     ErrorKind::InvalidArgument,
     "NOT_WATCHABLE",
-    "only kv secrets and database static roles can be watched",
+    "only kv secrets, database static roles and the trust of a spiffe mount can be watched",
 );
 
 const USE_LIMITED: RequestError = RequestError::new(

@@ -1,15 +1,12 @@
 //! The issuer of identity tokens, and its discovery document.
 
-use serde_json::json;
 use tenure_core::request_error::RequestError;
-use tenure_url::HttpUrl;
 
 use super::signing_key::ALGORITHMS;
 use crate::{
     backend::{Endpoint, EndpointAuth, Reply, Verb},
     declare::{Declared, record},
-    fields::Field,
-    limits::IDENTITY_KEYS_CACHE_SECONDS_MAX,
+    jose::issuer,
     records::Record,
     request::Request,
 };
@@ -50,25 +47,12 @@ record! {
         /// Scheme, host and optional port at which verifiers reach the cluster. If empty, the
         /// active node's `api_addr` is used, which changes in a failover.
         #[prost(string, tag = 1)]
-        issuer: String = Text, check(check_issuer);
+        issuer: String = Text, check(issuer::check);
     }
 }
 
 impl Record for Config {
     const KIND: u8 = 0;
-}
-
-fn check_issuer(field: &Field, issuer: String) -> Result<String, RequestError> {
-    let url = HttpUrl::parse(&issuer).and_then(HttpUrl::require_no_path);
-    if issuer.is_empty() || (url.is_ok() && !issuer.ends_with('/')) {
-        Ok(issuer)
-    } else {
-        Err(RequestError::argument(
-            field.name,
-            "invalid issuer, which must include only a scheme, host, and optional port (e.g. \
-             https://example.com:8200)",
-        ))
-    }
 }
 
 fn load(request: &Request<'_>) -> Result<Config, RequestError> {
@@ -77,16 +61,7 @@ fn load(request: &Request<'_>) -> Result<Config, RequestError> {
 
 /// Returns the value of the `iss` claim.
 pub(super) fn issuer(request: &Request<'_>) -> Result<String, RequestError> {
-    let config = load(request)?;
-    let base = match config.issuer.as_str() {
-        "" => request.active_api_address()?.trim_end_matches('/'),
-        issuer => issuer,
-    };
-    let mut issuer = format!("{base}/v1/{}/oidc", request.full_mount_path());
-    // Verifiers compare the exact string, and Vault's has a lowercase scheme.
-    let scheme_length = issuer.find(':').unwrap_or_default();
-    issuer[..scheme_length].make_ascii_lowercase();
-    Ok(issuer)
+    Ok(issuer::url(request, &load(request)?.issuer)? + "/oidc")
 }
 
 fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -107,18 +82,5 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn discover(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let issuer = issuer(request)?;
-    let document = json!({
-        "jwks_uri": format!("{issuer}/.well-known/keys"),
-        "issuer": issuer,
-        "response_types_supported": ["id_token"],
-        "subject_types_supported": ["public"],
-        "id_token_signing_alg_values_supported": ALGORITHMS,
-    });
-    let body = document.to_string().into_bytes();
-    Ok(Reply::cacheable(
-        "application/json",
-        body,
-        IDENTITY_KEYS_CACHE_SECONDS_MAX,
-    ))
+    Ok(issuer::discovery(&issuer(request)?, ALGORITHMS))
 }

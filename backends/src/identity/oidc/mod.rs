@@ -3,7 +3,6 @@
 mod config;
 mod key;
 mod role;
-mod signing_key;
 pub(crate) mod template;
 mod token;
 
@@ -12,7 +11,7 @@ mod tests;
 
 pub use self::key::DEFAULT_KEY;
 pub(super) use self::key::rotate_due;
-use crate::{backend::Endpoint, join::joined, resource::Resource};
+use crate::{backend::Endpoint, join::joined, jose::signing_key, resource::Resource};
 
 pub(super) const ENDPOINTS: &[Endpoint] = joined!(
     Endpoint,

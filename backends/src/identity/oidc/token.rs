@@ -77,7 +77,7 @@ fn issue(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     claims["iat"] = json!(now);
     claims["exp"] = json!(now.saturating_add(role.ttl));
 
-    let token = key.current()?.sign(request, &claims.to_string())?;
+    let token = key.current()?.sign(request, None, &claims.to_string())?;
     let data = json!({"token": token, "client_id": role.client_id, "ttl": role.ttl});
     Ok(Reply::json(data.to_string()))
 }

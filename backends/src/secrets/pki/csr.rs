@@ -1,72 +1,18 @@
-//! Reads the certificate signing request (CSR) of an API request.
-
-use der::oid::db::rfc5280;
-use tenure_core::request_error::RequestError;
-use zeroize::Zeroizing;
+//! Takes the names and extensions from a certificate signing request (CSR).
 
 use super::{
     asn1::{self, Element},
     certificate::Csr,
     extensions::ExtensionList,
     names::{AltNames, Names, OtherName},
-    pem,
-    public_key::{KeyKind, PublicKey},
 };
+pub(super) use crate::x509::csr::{CSR, LABEL, read, verify};
 use crate::{
-    fields::{Field, FieldKind},
-    limits::{PKI_CERTIFICATE_BYTES_MAX, PKI_NAMES_MAX},
     request::Request,
-    x509::{name::URI, uri},
+    x509::{csr::invalid, name::URI, uri},
 };
-
-// Secret, because a PEM bundle has the private key next to the CSR.
-pub(super) const CSR: Field = Field::new(
-    "csr",
-    FieldKind::Text,
-    "The certificate signing request, in PEM.",
-)
-.required()
-.secret()
-.multiline()
-.unmasked();
-pub(super) const LABEL: &str = "CERTIFICATE REQUEST";
-
-fn invalid(problem: impl std::fmt::Display) -> RequestError {
-    RequestError::argument(CSR.name, problem)
-}
-
-/// Returns the DER encoding of the first CSR in the request.
-pub(super) fn read(request: &Request<'_>) -> Result<Vec<u8>, RequestError> {
-    let text = Zeroizing::new(request.text(&CSR)?.unwrap_or_default());
-    // Java and Windows write "NEW CERTIFICATE REQUEST".
-    let blocks = pem::read(&CSR, &text, |label| label.ends_with(LABEL))?;
-    let block = blocks.first();
-    let block = block.ok_or_else(|| invalid("must be a PEM block of type CERTIFICATE REQUEST"))?;
-    if block.der.len() > PKI_CERTIFICATE_BYTES_MAX {
-        return Err(invalid(format!(
-            "must be at most {PKI_CERTIFICATE_BYTES_MAX} bytes"
-        )));
-    }
-    Ok(block.der.to_vec())
-}
-
-/// Parses a CSR and verifies its signature.
-pub(super) fn verify(der: &[u8]) -> Result<(Csr<'_>, PublicKey<'_>), RequestError> {
-    let csr = Csr::parse(der)
-        .filter(|csr| csr.extensions.0.len() <= PKI_NAMES_MAX)
-        .ok_or_else(|| invalid("is not a valid certificate signing request"))?;
-    let key = PublicKey::parse(csr.public_key)
-        .filter(|key| !matches!(key.kind, KeyKind::Rsa(..2048 | 8193..)))
-        .ok_or_else(|| {
-            invalid("its key must be RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519")
-        })?;
-    if !key.verifies(&csr.signed) {
-        return Err(invalid(
-            "its signature is invalid, or uses an unsupported algorithm",
-        ));
-    }
-    Ok((csr, key))
-}
+use der::oid::db::rfc5280;
+use tenure_core::request_error::RequestError;
 
 impl Csr<'_> {
     /// Returns the attributes of the subject.

@@ -16,7 +16,6 @@ mod name_rules;
 mod names;
 mod output;
 mod policies;
-pub(crate) mod private_key;
 pub(crate) mod revocation;
 mod role;
 mod sign_ca;
@@ -30,12 +29,12 @@ mod validity;
 #[cfg(test)]
 mod tests;
 
-pub use self::private_key::key_pool_capacity;
+pub use crate::x509::private_key::key_pool_capacity;
 use crate::{
     backend::{Adapter, Availability, Backend, Endpoint, Migration, MountKind},
     join::joined,
     resource::{Configuration, Resource},
-    x509::{asn1, certificate, pem, public_key, serial},
+    x509::{asn1, certificate, pem, private_key, public_key, serial},
 };
 
 /// The endpoints of each module.

@@ -1,74 +1,22 @@
 //! Signs certificates with an issuer's key.
 
-use tenure_core::{random, request_error::RequestError};
+use tenure_core::request_error::RequestError;
 
 use super::{
-    asn1::{self, constructed, element, sequence},
     certificate::Certificate,
     constraints,
-    extensions::ExtensionList,
     private_key::KeyPair,
-    public_key::Algorithm,
-    serial::Serial,
     signature_options::SignatureOptions,
-    store::{Config, Issuer, MALFORMED, StoredCertificate, Urls},
+    store::{Config, Issuer, StoredCertificate, Urls},
     urls,
     validity::{Validity, format_time},
 };
 use crate::request::{Request, Scope};
-
-/// The contents of a certificate that do not depend on its issuer.
-pub(super) struct Template<'a> {
-    pub serial: Serial,
-    /// The encoded name.
-    pub subject: &'a [u8],
-    /// The encoded SubjectPublicKeyInfo.
-    pub public_key: &'a [u8],
-    pub validity: Validity,
-    pub extensions: ExtensionList,
-}
-
-/// Returns a random serial number, which is the same each time the request is planned.
-pub(super) fn new_serial(request: &mut Request<'_>) -> Serial {
-    let fresh = Serial::from_random(random::array(request.random));
-    let first = request.remember("pki: serial", || Some(fresh.as_bytes().to_vec().into()));
-    first.map_or(fresh, |bytes| Serial::new(&bytes))
-}
+pub(super) use crate::x509::template::{Template, new_serial};
 
 impl Template<'_> {
-    /// Returns the DER certificate. `issuer` is the issuer's encoded name.
-    pub fn sign(
-        &self,
-        request: &Request<'_>,
-        issuer: &[u8],
-        key: &KeyPair,
-        algorithm: Algorithm,
-    ) -> Result<Vec<u8>, RequestError> {
-        let time = |seconds| asn1::time(seconds).ok_or(MALFORMED);
-        let extensions = self
-            .extensions
-            .encode()
-            .map(|list| element(constructed(3), &[list]));
-        let body = sequence(&[
-            // Version 3.
-            &element(constructed(0), &[asn1::integer(&[2])]),
-            &asn1::integer(self.serial.as_bytes()),
-            &algorithm.identifier(),
-            issuer,
-            &sequence(&[
-                &time(self.validity.not_before)?,
-                &time(self.validity.not_after)?,
-            ]),
-            self.subject,
-            self.public_key,
-            &extensions.unwrap_or_default(),
-        ]);
-
-        key.sign_structure(request, algorithm, &body)
-    }
-
     /// Stores the signed certificate.
-    pub fn store(
+    pub(super) fn store(
         &self,
         request: &mut Request<'_>,
         issuer_id: &str,

@@ -14,6 +14,7 @@ use super::{
     serial::Serial,
     syntax,
 };
+pub(super) use crate::x509::MALFORMED;
 use crate::{
     Comparison, Content,
     declare::record,
@@ -24,12 +25,6 @@ use crate::{
 
 /// The reference to the default issuer or key.
 pub(super) const DEFAULT: &str = "default";
-/// A stored certificate or key cannot be used. Both are validated before they are stored.
-pub(super) const MALFORMED: RequestError = RequestError::new(
-    ErrorKind::Storage,
-    "STORAGE",
-    "failed to use a stored certificate or key",
-);
 /// Terraform's provider matches these two messages.
 pub(super) const NO_SUCH_ISSUER: RequestError = RequestError::new(
     ErrorKind::NotFound,

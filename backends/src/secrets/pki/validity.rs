@@ -7,14 +7,14 @@ use tenure_core::{
 };
 
 use super::role::Role;
+pub(super) use crate::x509::template::Validity;
 use crate::{
     fields::{Field, FieldKind},
     json,
     request::Request,
+    x509::template::DEFAULT_BACKDATE_SECONDS,
 };
 
-/// How far certificates are backdated by default, to tolerate clocks that are behind.
-const DEFAULT_BACKDATE_SECONDS: u64 = 30;
 /// The end of the year 9999, which is the latest time that a certificate can hold.
 const LATEST: u64 = 253_402_300_799;
 
@@ -35,12 +35,6 @@ pub(super) const NOT_BEFORE_DURATION: Field = Field::new(
     FieldKind::Duration,
     "How far to backdate the certificate. Defaults to 30 seconds.",
 );
-
-#[derive(Clone, Copy)]
-pub(super) struct Validity {
-    pub not_before: u64,
-    pub not_after: u64,
-}
 
 /// Parses a time in RFC 3339. An empty string is no time.
 fn parse_time(field: &str, text: &str) -> Result<Option<u64>, RequestError> {
@@ -136,7 +130,10 @@ fn nonzero(seconds: u64) -> Option<u64> {
 
 impl Validity {
     /// Returns the requested validity of a CA. The mount's max TTL limits `ttl` but not `not_after`.
-    pub fn for_ca(request: &Request<'_>, warnings: &mut Vec<String>) -> Result<Self, RequestError> {
+    pub(super) fn for_ca(
+        request: &Request<'_>,
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, RequestError> {
         let requested = Requested::read(request)?;
         let backdate = request
             .duration(&NOT_BEFORE_DURATION)?
@@ -155,7 +152,7 @@ impl Validity {
     }
 
     /// Returns the requested validity within the role's limits.
-    pub fn for_role(
+    pub(super) fn for_role(
         request: &Request<'_>,
         role: &Role,
         warnings: &mut Vec<String>,
@@ -214,7 +211,7 @@ impl Validity {
     }
 
     /// Rejects a period that is empty or has already ended.
-    pub fn checked(self, now: u64) -> Result<Self, RequestError> {
+    pub(super) fn checked(self, now: u64) -> Result<Self, RequestError> {
         let problem = match self.not_after {
             end if end <= now => "must be in the future",
             end if end <= self.not_before => "must be later than not_before",

@@ -11,8 +11,8 @@ use crate::{
     fields::{Field, FieldKind},
     records::Record,
     request::{Request, Scope},
-    secrets::pki::private_key::KeyPair,
     unsupported::Unsupported,
+    x509::private_key::KeyPair,
 };
 
 /// Vault's error for a mount without a CA key. Clients match it.

@@ -16,7 +16,7 @@ use crate::{
     external_call::Computation,
     fields::{Field, FieldKind},
     request::Request,
-    secrets::pki::private_key::KeyPair,
+    x509::private_key::KeyPair,
     x509::{
         asn1::{self, Element, OCTET_STRING},
         pem,

@@ -26,7 +26,7 @@ use crate::{
     fields::{Field, FieldKind},
     join::joined,
     request::Request,
-    secrets::pki::private_key::KeyPair,
+    x509::private_key::KeyPair,
     x509::{
         asn1,
         public_key::{Algorithm, Hash, KeyKind},

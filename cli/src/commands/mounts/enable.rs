@@ -21,7 +21,7 @@ use crate::{
 /// Flags of `enable`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct EnableArgs {
-    /// Type to enable. Secrets engines: aws, database, kubernetes, kv, kv-v2, pki, ssh, totp,
+    /// Type to enable. Secrets engines: aws, database, kubernetes, kv, kv-v2, pki, spiffe, ssh, totp,
     /// transit. Auth methods: approle, aws, cert, github, jwt, kubernetes, ldap, oidc, userpass
     #[arg(value_name = "TYPE")]
     pub(super) kind: String,

@@ -251,6 +251,9 @@ pub async fn credentials(root: &Caller, systems: &ExternalSystems) -> TestResult
         ("aws/config/root", systems.aws_config()),
         ("aws/roles/user", json!({"credential_type": "iam_user", "policy_arns": systems.aws.policy})),
         ("aws/roles/session", json!({"credential_type": "assumed_role", "role_arns": systems.aws.role})),
+        ("sys/mounts/spiffe", json!({"type": "spiffe"})),
+        ("spiffe/config", json!({"trust_domain": "example.org", "jwt_signing_algorithm": "ES256"})),
+        ("spiffe/role/app", json!({"template": r#"{"sub": "/app"}"#})),
     ] {
         root.write(path, data).await?;
     }
@@ -270,6 +273,10 @@ pub async fn credentials(root: &Caller, systems: &ExternalSystems) -> TestResult
         case(request!(IssueAwsCredentialRequest { role: "session", sts: true, ttl: seconds(3000), role_session_name: "me" }),
             (Write, "aws/sts/session", json!({"ttl": 3000, "role_session_name": "me"})),
             |got| !got.session_token.is_empty() && got.arn.ends_with("/me") && is_leased(got.lease)),
+        case(request!(IssueSvidRequest { role: "app" }),
+            (Write, "spiffe/role/app/mintx509", json!({})),
+            |got| got.spiffe_id == "spiffe://example.org/app" && got.certificate.contains("CERTIFICATE")
+                && got.private_key.contains("PRIVATE KEY") && got.expire_time.is_some() && got.bundle_sequence > 0),
     ])
 }
 

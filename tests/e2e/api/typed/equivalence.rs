@@ -38,7 +38,11 @@ fn typed_calls_match_generic_calls() {
         covered.insert(v1::ValidateMfaRequest::METHOD);
         assert_eq!(covered, tenure_proto::typed_requests!(methods));
 
+        // IssueSvid needs an entity.
+        root.write("auth/token/roles/app", json!({"allowed_entity_aliases": "app"})).await?;
         let app = root.child(request!(CreateTokenRequest {
+            role: "app",
+            entity_alias: "app",
             policies: ["app".to_owned()],
             ttl: seconds(1800),
         }));

@@ -1,4 +1,4 @@
-//! `CredentialService`: the credential endpoints of the database and aws engines.
+//! `CredentialService`: the credential endpoints of the database, aws and spiffe engines.
 
 use tenure_proto::v1;
 
@@ -12,6 +12,7 @@ use crate::{error::Error, operations::convert::ttl, pipeline::CallResponse};
 
 const DATABASE: &str = "database";
 const AWS: &str = "aws";
+const SPIFFE: &str = "spiffe";
 
 /// Returns the lease of a `ReadResponse` or a `WriteResponse`.
 macro_rules! lease {
@@ -130,6 +131,38 @@ impl TypedCall for v1::IssueAwsCredentialRequest {
             arn: data.text("arn")?,
             lease: Some(lease),
             warnings,
+        })
+    }
+}
+
+impl TypedCall for v1::IssueSvidRequest {
+    default_mount!(SPIFFE);
+
+    fn translate(&self, _: Version) -> Result<GenericCall, Error> {
+        let mount = self.mount();
+        let write = v1::WriteRequest {
+            path: format!("{mount}/role/{}/mintx509", segment("role", &self.role)?),
+            data: RequestData::default()
+                .optional("csr", self.csr.as_str())
+                .encode(),
+            request_id: String::new(),
+        };
+        Ok(GenericCall::new(write, mount, SPIFFE))
+    }
+
+    fn respond(&self, response: CallResponse, _: Version) -> Result<Self::Answer, Error> {
+        let response: v1::WriteResponse = response.into_message()?;
+        let data = ResponseData::parse(&response.data)?;
+        Ok(v1::IssueSvidResponse {
+            spiffe_id: data.text("spiffe_id")?,
+            certificate: data.text("certificate")?,
+            private_key: data.text("private_key")?,
+            expire_time: Some(prost_types::Timestamp {
+                seconds: data.value("expiration")?,
+                nanos: 0,
+            }),
+            bundle_sequence: data.value("sequence")?,
+            warnings: response.warnings,
         })
     }
 }

@@ -22,6 +22,7 @@ const MOUNTS: [(&str, MountKind, &str, Option<u32>); 15] = [
     ("identity/", MountKind::Secrets, "identity", None),
     ("kv1/", MountKind::Secrets, "kv", Some(1)),
     ("kv2/", MountKind::Secrets, "kv", Some(2)),
+    ("spiffe/", MountKind::Secrets, "spiffe", None),
     ("ssh/", MountKind::Secrets, "ssh", None),
     (
         "sys/policies/password/",

@@ -14,9 +14,9 @@ use tenure_core::{cache::PrivateKeyCache, request_error::RequestError};
 use zeroize::Zeroizing;
 
 use super::{
+    MALFORMED,
     asn1::{self, OCTET_STRING, constructed, element},
     public_key::{Algorithm, Hash, KeyKind, PublicKey},
-    store::MALFORMED,
 };
 use crate::{
     external_call::{Computation, KeyComputation},
@@ -38,7 +38,7 @@ const SIGN: KeyComputation = KeyComputation {
     run: sign,
 };
 /// The kinds of key that can be generated.
-pub(super) const GENERATED_KINDS: [KeyKind; 8] = [
+pub(crate) const GENERATED_KINDS: [KeyKind; 8] = [
     KeyKind::Rsa(2048),
     KeyKind::Rsa(3072),
     KeyKind::Rsa(4096),

@@ -1,4 +1,4 @@
-//! One version of a named key: its generation, its JSON Web Key and its signatures.
+//! A key that signs JWTs: its generation, its JSON Web Key and its signatures.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use prost::Message;
@@ -9,15 +9,15 @@ use zeroize::Zeroizing;
 use crate::{
     external_call::Computation,
     request::Request,
-    secrets::pki::private_key::KeyPair,
     x509::{
         asn1::{self, INTEGER},
+        private_key::KeyPair,
         public_key::{Algorithm, Hash, KeyKind},
     },
 };
 
 /// The names of the signature algorithms (RFC 7518 and RFC 8037).
-pub(super) const ALGORITHMS: &[&str] = &[
+pub(crate) const ALGORITHMS: &[&str] = &[
     "RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "EdDSA",
 ];
 
@@ -26,22 +26,22 @@ const GENERATE: Computation = Computation {
     run: generate,
 };
 
-pub(super) const MALFORMED: RequestError = RequestError::new(
+pub(crate) const MALFORMED: RequestError = RequestError::new(
     ErrorKind::Storage,
     "STORAGE",
-    "failed to decode a signing key of identity tokens",
+    "failed to decode a stored signing key",
 );
 
 /// A key pair with its ID and algorithm.
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
-pub(super) struct SigningKey {
+pub(crate) struct SigningKey {
     #[prost(string, tag = "1")]
     id: String,
     #[prost(string, tag = "2")]
     pub algorithm: String,
     #[prost(message, required, tag = "3")]
-    pair: KeyPair,
+    pub pair: KeyPair,
 }
 
 /// The output of [`GENERATE`].
@@ -112,12 +112,18 @@ impl SigningKey {
             .map_err(|_| MALFORMED)?
             .pairs
             .into_iter();
-        let keys = pairs.map(|pair| Self {
+        Ok(pairs
+            .map(|pair| Self::new(request, algorithm, pair))
+            .collect())
+    }
+
+    /// Gives a key pair a new ID.
+    pub fn new(request: &mut Request<'_>, algorithm: &str, pair: KeyPair) -> Self {
+        Self {
             id: RecordId::issue(request.random).to_string(),
             algorithm: algorithm.to_owned(),
             pair,
-        });
-        Ok(keys.collect())
+        }
     }
 
     /// Returns the public key as a JSON Web Key.
@@ -145,9 +151,18 @@ impl SigningKey {
     }
 
     /// Returns a JWT with these claims, which must be the same each time the request is planned.
-    pub fn sign(&self, request: &Request<'_>, claims: &str) -> Result<String, RequestError> {
+    /// `media_type` is its `typ` header.
+    pub fn sign(
+        &self,
+        request: &Request<'_>,
+        media_type: Option<&str>,
+        claims: &str,
+    ) -> Result<String, RequestError> {
         let (kind, algorithm) = parameters(&self.algorithm).ok_or(MALFORMED)?;
-        let header = json!({"alg": self.algorithm, "kid": self.id});
+        let mut header = json!({"alg": self.algorithm, "kid": self.id});
+        if let Some(media_type) = media_type {
+            header["typ"] = json!(media_type);
+        }
         let message = format!("{}.{}", encode(header.to_string()), encode(claims));
         let mut signature = self.pair.sign(request, algorithm, message.as_bytes())?;
         if matches!(algorithm, Algorithm::Ecdsa(_)) {

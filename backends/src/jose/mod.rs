@@ -1,0 +1,5 @@
+//! The keys, claims and issuer of the JWTs that backends sign.
+
+pub(crate) mod claims;
+pub(crate) mod issuer;
+pub(crate) mod signing_key;
