@@ -90,7 +90,14 @@ class ServerTest(unittest.TestCase):
             others.remove(file.read_text())
         self.root.write("transit/keys/orders")
         create_pki(self.root, "pki")
-        policy = 'path "pki/issue/*" { capabilities = ["update"] }'
+        self.root.write("sys/mounts/spiffe", {"type": "spiffe"})
+        self.root.write("spiffe/config", {"trust_domain": "example.org"})
+        template = '{"sub": "spiffe://example.org/{{identity.entity.id}}"}'
+        self.root.write("spiffe/role/service", {"template": template})
+        policy = """
+            path "pki/issue/*" { capabilities = ["update"] }
+            path "spiffe/role/service/*" { capabilities = ["update"] }
+            path "spiffe/trust/current" { capabilities = ["read"] }"""
         self.root.write("sys/policies/acl/issue", {"policy": policy})
         self.root.write("auth/approle/role/app", {"token_policies": "app,issue"})
         code = "\n".join([first, *others])
