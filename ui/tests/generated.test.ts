@@ -231,6 +231,59 @@ test("forms: a CA issues and revokes a certificate, and editing a role resets no
   assert.equal(file.suggestedFilename(), "pki-ca-pem");
 });
 
+test("forms: a SPIFFE name is denied and allowed again, and compromised keys are replaced", {}, async (t) => {
+  await t.cluster.write("sys/mounts/mesh", { type: "spiffe" });
+  const trust = () => t.cluster.read<{ x509_authorities: string[] }>("mesh/trust/current");
+  const page = await t.admin("engines/mesh/?tab=configuration&edit=configuration");
+  const dialog = page.getByRole("dialog");
+  await fill(page, { "Trust domain": "example.org" });
+  await submit(page, "Save");
+  await see(page.locator(".facts"), "example.org");
+  await t.inspect(page, "spiffe-configuration");
+
+  await tab(page, "Roles");
+  await control(page, "New role").click();
+  await fill(page, { Name: "shop", Template: '{"sub": "/ns/shop/sa/{{identity.entity.name}}"}' });
+  await submit(page, "Create role");
+  await control(page, "Mint JWT").waitFor();
+  await control(page, "mesh").click();
+  await see(page.getByRole("row", { name: "shop" }), "1h");
+  await t.inspect(page, "spiffe-roles");
+
+  await tab(page, "Denied names");
+  await control(page, "Deny name").click();
+  await fill(page, { Path: "ns/shop/sa/orders" });
+  await submit(page, "Deny name");
+  await see(dialog, "spiffe://example.org/ns/shop/sa/orders");
+  await t.inspect(page, "spiffe-deny");
+  await submit(page, "Deny name");
+  await see(page.getByRole("region", { name: "Result" }), "spiffe://example.org/ns/shop/sa/orders");
+  await control(page, "Denied names").click();
+  await control(page, "ns/shop/sa/orders").waitFor();
+  await t.inspect(page, "spiffe-denied");
+
+  await control(page, "ns/shop/sa/orders").click();
+  await control(page, "Lift").click();
+  await see(dialog, "Earlier ones stay denied");
+  assert.doesNotMatch(await dialog.innerText(), /cannot be undone/);
+  await submit(page, "Lift");
+  await see(page, "No denied names yet");
+
+  // Only a compromised rotation asks, because it removes the earlier CAs.
+  await tab(page, "Configuration");
+  await control(page, "Rotate keys").click();
+  await submit(page, "Rotate keys");
+  await see(page, "JWT signs from");
+  assert.equal((await trust()).x509_authorities.length, 2);
+  await field(page, "Compromised").check();
+  await submit(page, "Rotate keys");
+  await see(dialog, "deletes every CA and JWT key of mesh/");
+  await fill(page, { "Type mesh to confirm": "mesh" });
+  await submit(page, "Rotate keys");
+  await gone(dialog);
+  assert.equal((await trust()).x509_authorities.length, 1);
+});
+
 test("forms: a TOTP key shows its QR code once, and its codes validate", {}, async (t) => {
   await t.cluster.write("sys/mounts/totp", { type: "totp" });
   const page = await t.admin("engines/totp/?new=1");
@@ -429,7 +482,7 @@ test("forms: editing one field keeps the others, also where a write replaces the
 
 test("forms: every tab of every backend opens", {}, async (t) => {
   const mounts = [
-    ...["kv-v2", "database", "aws", "kubernetes", "pki", "ssh", "transit", "totp"].map((type) => [
+    ...["kv-v2", "database", "aws", "kubernetes", "pki", "spiffe", "ssh", "transit", "totp"].map((type) => [
       "mounts",
       "engines",
       type,

@@ -56,6 +56,11 @@ export async function prepareFixtures(cluster: Cluster): Promise<Record<string, 
     "pki config/issuers": { seed: { default: first.issuer_id }, samples: { default: second.issuer_id } },
     "pki config/urls": { samples: { ocsp_servers: [url], issuing_certificates: [url] } },
     "ssh roles/*": { seed: { key_type: "ca", allow_user_certificates: true } },
+    "spiffe role/*": { seed: { template: '{"sub": "/service/{{identity.entity.name}}"}' } },
+    "spiffe config": {
+      seed: { trust_domain: "example.org", jwt_signing_algorithm: "ES256" },
+      samples: { bundle_refresh_hint: "10m", jwt_issuer_url: secureUrl },
+    },
     "database roles/*": { seed: { db_name: "one", creation_statements: ["SELECT 1;"] } },
     // Adopting a password needs no database.
     "database static-roles/*": {

@@ -45,6 +45,8 @@ export interface Collection {
   mfa?: "methods" | "enforcements";
   /** Adds the served user and the rotation state of a static role. */
   rotates?: boolean;
+  /** Deleting an item is called lifting it, and can be undone. */
+  lifts?: boolean;
   /** Where items are created and updated, if not at `item`. False if they cannot be. */
   create?: string | false;
   update?: string | false;
@@ -227,6 +229,30 @@ export const CATALOG: Record<string, Section[]> = {
         { title: "Create CA key", path: "config/ca", fields: "key_type private_key" },
         { title: "Delete CA key", path: "config/ca", method: "DELETE", danger: true },
       ],
+    },
+  ],
+  spiffe: [
+    roles("role", "template x509_ttl dns_names ttl allowed_audiences", {
+      columns: "template x509_ttl ttl",
+      itemTasks: [
+        { title: "Mint certificate", path: "role/*/mintx509" },
+        { title: "Mint JWT", path: "role/*/mintjwt" },
+      ],
+    }),
+    {
+      title: "Denied names",
+      noun: "denial",
+      list: "denied/",
+      item: "denied/*",
+      create: false,
+      update: false,
+      columns: "denied_time",
+      lifts: true,
+      tasks: [{ title: "Deny name", path: "denied/{}", danger: true }],
+    },
+    {
+      ...configuration("config", "trust_domain jwt_issuer_url jwt_signing_algorithm"),
+      tasks: [{ title: "Rotate keys", path: "rotate" }],
     },
   ],
   database: [

@@ -25,7 +25,7 @@ export function ConsequencesDialog({ backend, operation, consequences, final, ..
   const { notes, confirmText } = consequences;
 
   return (
-    <ConfirmDialog {...dialog} confirmText={confirmText}>
+    <ConfirmDialog {...dialog} danger={dialog.danger || confirmText !== undefined} confirmText={confirmText}>
       {dialog.danger && (
         <p>
           <Help text={operation.summary} /> {(final || confirmText !== undefined) && "This cannot be undone."}

@@ -28,6 +28,8 @@ type Note = string | false | undefined;
 interface Rule {
   /** Matches the operation's tag, method and shape. */
   operations: RegExp;
+  /** Limits the rule to requests that set this boolean field. */
+  flag?: string;
   needsName?: boolean;
   notes: (request: Request) => Note[] | Promise<Note[]>;
 }
@@ -83,6 +85,17 @@ async function removedIssuer({ prefix, name }: Request): Promise<Note[]> {
   return [
     await describeCertificate(`${prefix}issuer/${name}/json`, "CA"),
     isDefault && "This is the default issuer. Roles that use the default cannot issue until you set another one.",
+  ];
+}
+
+async function deniedName({ prefix, name }: Request): Promise<Note[]> {
+  const domain = plainText((await readIfAllowed(`${prefix}config`))?.trust_domain);
+  const id = domain ? `spiffe://${domain}/${name}` : `the SPIFFE ID with the path ${name}`;
+
+  return [
+    `No identity is minted for ${id} until you lift the denial. Its current identities stay denied even then.`,
+    "Its agents drop their keys, and peers that use Tenure's interceptors fail its calls and cancel its streams. " +
+      "Verifiers that do not check denials accept its certificates and JWTs until they expire.",
   ];
 }
 
@@ -143,6 +156,23 @@ const RULES: Rule[] = [
     notes: () => ["The key is lost, unless you have a copy of it."],
   },
   { operations: /^transit POST keys\/\{\}\/trim$/, needsName: true, notes: () => [] },
+  { operations: /^spiffe POST denied\/\{\}$/, notes: deniedName },
+  {
+    operations: /^spiffe DELETE denied\/\{\}$/,
+    notes: () => [
+      "Any login that a role gives this name can mint again. Its running agents and SDKs do so on their own.",
+    ],
+  },
+  {
+    operations: /^spiffe POST rotate$/,
+    flag: "compromised",
+    needsName: true,
+    notes: ({ prefix }) => [
+      `This deletes every CA and JWT key of ${prefix}, and generates new ones. It cannot be undone.`,
+      "All current identities become invalid, so calls fail until the services have new ones. A verifier that does " +
+        "not watch the bundle trusts only the old keys until it fetches the bundle again.",
+    ],
+  },
   {
     operations: /^system (DELETE (mounts|auth)\/\{\}|POST (leases\/)?revoke-(force|prefix)\/)/,
     needsName: true,
@@ -174,8 +204,9 @@ export async function findConsequences(
   values: readonly string[],
   body: Data = {},
 ): Promise<Consequences> {
-  const rule = RULES.find(({ operations }) =>
-    operations.test(`${operation.tag} ${operation.method} ${operation.shape}`),
+  const rule = RULES.find(
+    ({ operations, flag }) =>
+      operations.test(`${operation.tag} ${operation.method} ${operation.shape}`) && (!flag || body[flag] === true),
   );
   const { prefix } = backend;
   const name = values.at(-1) ?? "";

@@ -14,7 +14,7 @@ import type { FieldSpec } from "./openapi";
 
 /** The strings of an operation's result are masked, except for times, declared settings and these fields. */
 const PUBLIC_RESULT =
-  /^(certificate|signed_key|public_key|issuing_ca|ca_chain|csr|serial_number|ciphertext|signature|hmac|sum|name|username|display_name|path|creation_path|period|rotation_schedule|accessor|policies|(token|identity)_policies|imported_(issuers|keys)|(issuer|key|entity|lease|canonical|namespace|method)_(id|name|path)|id|alias_identifiers|service_account_(name|namespace)|type|state|(\w+_)?(status|version|address|nonce)|description|uuid|hostname|cluster_(id|name)|node_id|leader|voters|capabilities|crl|issuer|jwks_uri|pgp_fingerprints?|.*_(time|type|accessor|rotation|threshold|mode|supported))$/;
+  /^(certificate|signed_key|public_key|issuing_ca|ca_chain|csr|serial_number|ciphertext|signature|hmac|sum|name|username|display_name|path|creation_path|period|rotation_schedule|accessor|policies|(token|identity)_policies|imported_(issuers|keys)|(issuer|key|entity|lease|canonical|namespace|method|spiffe)_(id|name|path)|id|alias_identifiers|service_account_(name|namespace)|type|state|(\w+_)?(status|version|address|nonce)|description|uuid|hostname|cluster_(id|name)|node_id|leader|voters|capabilities|crl|issuer|jwks_uri|pgp_fingerprints?|.*_(time|type|accessor|rotation|threshold|mode|supported))$/;
 /** Stored settings are shown, except for these fields and those declared as sensitive. */
 const SECRET_SETTING = /(^|_)(password|secret|secret_key|private_key|token|jwt)$/;
 const DURATION = /(^|_)(ttl|period|duration|interval|leeway|rotation_window)$/;

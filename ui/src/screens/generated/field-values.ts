@@ -21,7 +21,7 @@ export type Control =
   | { kind: "pairs"; value: Pair[] };
 
 const ACRONYMS =
-  /\b(arn|aws|ca|cidr|cn|crl|csr|db|dns|hmac|iam|id|ip|jwks|jwt|mfa|ocsp|oidc|ou|pem|qr|san|sts|tls|ttl|uri|url)(s?)\b/g;
+  /\b(arn|aws|ca|cidr|cn|crl|csr|db|dns|hmac|iam|id|ip|jti|jwks|jwt|mfa|ocsp|oidc|ou|pem|qr|san|spiffe|sts|tls|ttl|uri|url)(s?)\b/g;
 
 /** Turns a field's name into a label, such as "Token max TTL". */
 export function label(name: string): string {

@@ -93,9 +93,10 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   const [updater] = updating;
   const [deleter] = deleting;
   const here = link({ item: name });
+  const [deleteVerb, deletedVerb] = collection.lifts ? ["Lift", "Lifted"] : ["Delete", "Deleted"];
   const runDelete = async () => {
     await remove(path);
-    toast(`Deleted the ${collection.noun}`);
+    toast(`${deletedVerb} the ${collection.noun}`);
     navigate(link());
   };
   const details = (data: Data | null) => {
@@ -123,11 +124,11 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
       {entityId && <RevokeEntityButton label="Revoke tokens" onClick={() => setRevoking(true)} />}
       {deleter && allowed(deleting) && (
         <Button
-          icon="trash"
+          icon={collection.lifts ? undefined : "trash"}
           busy={review.busy}
           onClick={() => review.run(() => findConsequences(backend, deleter, [name]).then(setDeletion))}
         >
-          Delete
+          {deleteVerb}
         </Button>
       )}
       {allowed(updating) && (
@@ -213,10 +214,10 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
           backend={backend}
           operation={deleter}
           consequences={deletion}
-          title={`Delete the ${collection.noun} ${title}?`}
-          action="Delete"
+          title={`${deleteVerb} the ${collection.noun} ${title}?`}
+          action={deleteVerb}
           danger
-          final
+          final={!collection.lifts}
           command={commandFor(deleter, path)}
           run={runDelete}
           onClose={() => setDeletion(undefined)}

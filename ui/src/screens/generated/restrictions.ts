@@ -243,6 +243,7 @@ const MARKED = byName({
   "role_arns allowed_roles allowed_kubernetes_namespaces": wildcardAdded,
   disable_local_ca_jwt: turnedOff("The engine can send the token of Tenure's pod to the Kubernetes host."),
   token_default_audiences: emptied("By default, new tokens will be valid for the Kubernetes API server."),
+  allowed_audiences: openIfEmpty("JWTs can be minted for any audience.", never),
   disable_upsert: turnedOff("Callers who can encrypt may also create keys."),
   "exportable allow_plaintext_backup": turnedOn("The key material can leave the server. This cannot be undone."),
   deletion_allowed: turnedOn("The key can be deleted, which makes its ciphertexts unreadable."),
