@@ -23,7 +23,7 @@ import (
 	"tenure.example/sdk/go/tenurev1"
 )
 
-// trustDomain is a spiffe mount with the role "service", and a userpass mount, of one test.
+// trustDomain is a spiffe mount with the role "service", and an AppRole mount, of one test.
 type trustDomain struct {
 	t     *testing.T
 	root  *Client
@@ -31,9 +31,9 @@ type trustDomain struct {
 }
 
 func newTrustDomain(t *testing.T, root *Client, mount string, ttl time.Duration) trustDomain {
-	must(root.Write(ctx, "sys/auth/"+mount, Data{"type": "userpass"}))
+	must(root.Write(ctx, "sys/auth/"+mount, Data{"type": "approle"}))
 	accessor := must(root.Read(ctx, "sys/auth/"+mount, nil)).Data["accessor"]
-	name := fmt.Sprintf("{{identity.entity.aliases.%s.name}}", accessor)
+	name := fmt.Sprintf("{{identity.entity.aliases.%s.metadata.role_name}}", accessor)
 	must(root.Write(ctx, "sys/mounts/"+mount, Data{"type": "spiffe"}))
 	must(root.Write(ctx, mount+"/config", Data{"trust_domain": "test", "jwt_signing_algorithm": "ES256"}))
 	must(root.Write(ctx, mount+"/role/service", Data{
@@ -46,8 +46,10 @@ func newTrustDomain(t *testing.T, root *Client, mount string, ttl time.Duration)
 }
 
 func (d trustDomain) source(name string) *TLSSource {
-	must(d.root.Write(ctx, "auth/"+d.mount+"/users/"+name, Data{"password": "right", "token_policies": d.mount}))
-	session := must(d.root.NewSession(ctx, Userpass(name, "right").WithMount(d.mount)))
+	role := "auth/" + d.mount + "/role/" + name
+	must(d.root.Write(ctx, role, Data{"role_id": name, "token_policies": d.mount}))
+	secretID := must(d.root.Write(ctx, role+"/secret-id", nil)).Data["secret_id"].(string)
+	session := must(d.root.NewSession(ctx, AppRole(name, secretID).WithMount(d.mount)))
 	d.t.Cleanup(func() { _ = session.Close() })
 	return must(session.WorkloadIdentity(ctx, "service", WorkloadMount(d.mount)))
 }

@@ -81,7 +81,7 @@ func TestAWorkloadIdentitySurvivesFailuresUntilItExpires(t *testing.T) {
 
 func TestADisabledEntityDropsItsKey(t *testing.T) {
 	t.Parallel()
-	disabled := script{failure(codes.PermissionDenied, "ENTITY_DISABLED", "no")}
+	disabled := script{failure(codes.InvalidArgument, "ENTITY_DISABLED", "no")}
 	for method, trigger := range map[string]func(*TLSSource){
 		"SecretsService/Read":      func(s *TLSSource) { notify(s.trust.wanted) },
 		"AuthService/LoginAppRole": func(s *TLSSource) { s.certificates.session.login.life.markDue() },
