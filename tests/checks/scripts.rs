@@ -31,6 +31,7 @@ scripts! {
     proxies: r#"tests/proxies/run "$tenure""#,
     python_clients: r#"tests/clients/python/run "$tenure""#,
     soak: r#"tests/soak/run --short "$tenure""#,
+    workloads: r#"tests/sdk/workloads/run "$tenure""#,
     // A name that starts with `lint_` runs at the lowest priority.
     lint_links: "tests/docs/links",
     lint_manifests: ".ci/kubernetes-validate",
