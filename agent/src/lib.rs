@@ -1,7 +1,8 @@
 //! `tenure agent` runs next to a service, so that the service never handles a token. It logs in
 //! (`auth`), writes the token to files (`sink`), proxies the service's requests (`proxy`), caches
-//! and renews leases (`cache`, `lifetimes`), and renders secrets to files (`template`). It makes no
-//! authorization decisions: the cluster authorizes every request.
+//! and renews leases (`cache`, `lifetimes`), renders secrets to files (`template`), and provides a
+//! workload identity (`spiffe`). It makes no authorization decisions: the cluster authorizes every
+//! request.
 //!
 //! ```text
 //!   auth ──▶ session ──▶ sink, template, proxy ──▶ cache ──▶ cluster
@@ -23,6 +24,7 @@ pub mod proxy;
 mod run;
 pub mod session;
 pub mod sink;
+pub mod spiffe;
 pub mod template;
 #[cfg(test)]
 mod testing;

@@ -115,6 +115,21 @@ pub const SINK_RETRY_MS_MIN: u64 = 1_000;
 /// Maximum backoff after a failed sink write.
 pub const SINK_RETRY_MS_MAX: u64 = 60_000;
 
+/// Initial backoff after a failed mint, trust list read or identity file write.
+pub const SPIFFE_RETRY_MS_MIN: u64 = 250;
+/// Maximum of that backoff, and so the poll interval of a trust list that cannot be watched.
+pub const SPIFFE_RETRY_MS_MAX: u64 = 10_000;
+/// With `exit_after_auth`, the time from the login until the identity must be written.
+pub const SPIFFE_ONCE_MS_MAX: u64 = 60_000;
+/// Maximum connections to the Workload API. Further ones wait to be accepted.
+pub const SPIFFE_CONNECTIONS_MAX: u32 = 128;
+/// Maximum concurrent calls on one of those connections.
+pub const SPIFFE_CALLS_MAX: u32 = 32;
+/// Maximum size of a Workload API request.
+pub const SPIFFE_REQUEST_BYTES_MAX: u32 = 16 << 10;
+/// Maximum JWTs that are minted concurrently.
+pub const SPIFFE_MINTS_MAX: usize = 8;
+
 /// Maximum cached responses. The least recently used one is evicted first.
 pub const CACHE_ENTRIES_MAX: usize = 50_000;
 /// Maximum granted leases that are remembered as renewed by their clients.

@@ -27,6 +27,7 @@ use crate::limits::{CERTIFICATES_RELOAD_MS, EXEC_STOP_MS_MAX, SHUTDOWN_MS_MAX};
 use crate::proxy::{Listeners, Proxy};
 use crate::session::Sessions;
 use crate::sink::SinkServer;
+use crate::spiffe;
 use crate::template::{self, config::TemplateConfig};
 
 /// An error that prevented the agent from starting, or stopped it.
@@ -53,6 +54,9 @@ pub enum RunError {
     /// Rendering a template or reading its secrets failed.
     #[error("template: {0}")]
     Template(template::TemplateError),
+    /// With `exit_after_auth`, the workload identity was not written in time.
+    #[error("spiffe: failed to write an identity within a minute of the login; see the log")]
+    NoIdentity,
     /// The `exec` child process exited with this code, which stops the agent.
     #[error("exec: the child process exited with code {0}")]
     Exited(i32),
@@ -70,8 +74,8 @@ pub enum RunError {
 struct Tasks {
     /// Tasks that run until the agent stops.
     serving: JoinSet<Result<(), RunError>>,
-    /// Tasks that write sinks and templates. With `exit_after_auth`, the agent exits when they have
-    /// all finished.
+    /// Tasks that write sinks, templates and the identity. With `exit_after_auth`, the agent exits
+    /// when they have all finished.
     writing: JoinSet<Result<(), RunError>>,
     /// Cancelled to stop all tasks.
     stop: CancellationToken,
@@ -156,6 +160,18 @@ async fn run_logged(
     let listeners = Listeners::bind(&config.proxy, &proxy, metrics, &quit).await?;
     let certificates = listeners.tls_reloads();
     tasks.spawn_listeners(listeners);
+
+    let once = config.exit_after_auth;
+    if let Some(spiffe) = config
+        .spiffe
+        .clone()
+        .filter(|spiffe| !once || spiffe.directory.is_some())
+    {
+        let task = spiffe::start(spiffe, sessions.clone(), proxy.relogin(), metrics, once).await?;
+        tasks
+            .writing
+            .spawn(run_until_stopped(tasks.stop.clone(), task));
+    }
 
     let reloads = watch::Sender::new(());
     // Bind before logging in, so that a failed bind does not waste a secret ID, and the listeners

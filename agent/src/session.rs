@@ -40,6 +40,8 @@ enum LoginState {
     Succeeded,
     Pending,
     Failed,
+    /// The cluster rejected the login, or the agent has no credentials left.
+    Rejected,
 }
 
 impl Relogin {
@@ -60,6 +62,23 @@ impl Relogin {
 
     pub fn fail(&self) {
         self.0.send_replace(LoginState::Failed);
+    }
+
+    pub fn reject(&self) {
+        self.0.send_replace(LoginState::Rejected);
+    }
+
+    pub fn is_rejected(&self) -> bool {
+        *self.0.borrow() == LoginState::Rejected
+    }
+
+    pub async fn wait_until_rejected(&self) {
+        // Cannot fail: `self` is a sender.
+        let _ = self
+            .0
+            .subscribe()
+            .wait_for(|state| *state == LoginState::Rejected)
+            .await;
     }
 
     pub fn is_pending(&self) -> bool {

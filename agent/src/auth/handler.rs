@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tenure_client::proto;
-use tenure_client::{Client, Error, ErrorKind, INVALID_TOKEN, RenewalEvent, Renewer, Secret};
+use tenure_client::{Client, Code, Error, ErrorKind, INVALID_TOKEN, RenewalEvent, Renewer, Secret};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -51,6 +51,36 @@ enum Login {
     Unwrapped(Token),
     /// A wrapped login response: the wrapping token, its TTL, and the content for the sink.
     Wrapped(Secret, Duration, Arc<SinkToken>),
+}
+
+/// A failed login.
+struct LoginError {
+    problem: String,
+    /// Whether the cluster rejected it, as opposed to an outage. `None` if it was never sent.
+    is_rejection: Option<bool>,
+}
+
+impl From<String> for LoginError {
+    fn from(problem: String) -> Self {
+        Self {
+            problem,
+            is_rejection: None,
+        }
+    }
+}
+
+impl LoginError {
+    fn new(error: &Error, problem: String) -> Self {
+        let is_rejection = error.kind() == ErrorKind::Server
+            && matches!(
+                error.code(),
+                Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated
+            );
+        Self {
+            problem,
+            is_rejection: Some(is_rejection),
+        }
+    }
 }
 
 /// A token and its expiry time.
@@ -143,10 +173,13 @@ impl AuthHandler {
 
             tracing::info!("authenticating");
             let client = self.login_client()?;
-            let problem = match self.try_login(&client, rejected).await {
+            let error = match self.try_login(&client, rejected).await {
                 Ok(login) => return Ok(login),
-                Err(problem) if client.namespace().is_empty() => problem,
-                Err(problem) => format!("in the namespace {}: {problem}", client.namespace()),
+                Err(error) => error,
+            };
+            let problem = match client.namespace() {
+                "" => error.problem,
+                namespace => format!("in the namespace {namespace}: {}", error.problem),
             };
 
             // Waiting requests get the cluster's error, instead of waiting through the backoff.
@@ -166,6 +199,14 @@ impl AuthHandler {
                      is still valid"
                 );
                 return Ok(Login::Unwrapped(token));
+            }
+
+            // Before the first login, missing credentials may just not be there yet.
+            if error
+                .is_rejection
+                .unwrap_or(self.sink_tokens.borrow().is_some())
+            {
+                self.relogin.reject();
             }
 
             if self.method.exit_on_err {
@@ -201,8 +242,8 @@ impl AuthHandler {
         &mut self,
         client: &Client,
         rejected: &mut RejectedCredentials,
-    ) -> Result<Login, String> {
-        let error_text = |error: Error| error.to_string();
+    ) -> Result<Login, LoginError> {
+        let error_text = |error: Error| LoginError::new(&error, error.to_string());
         let (path, data) = match self.method.method.credentials(client).await? {
             LoginCredentials::Login { path, data } => (path, data),
             LoginCredentials::Token(token) => {
@@ -225,7 +266,8 @@ impl AuthHandler {
                  because resending them could cause a lockout. They are retried in {} s, or when \
                  `tenure agent` receives SIGHUP",
                 delay.as_secs()
-            ));
+            )
+            .into());
         }
 
         let is_first_login = self.sink_tokens.borrow().is_none();
@@ -234,7 +276,7 @@ impl AuthHandler {
             if has_lockout && error.reason() == Some("WRONG_CREDENTIALS") {
                 rejected.insert(hash, is_first_login);
             }
-            describe_login_error(&error)
+            LoginError::new(&error, describe_login_error(&error))
         };
 
         if let Some(ttl) = self.method.wrap_ttl {

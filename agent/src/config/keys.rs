@@ -7,7 +7,7 @@ use tenure_edge::config::keys::{
     no_default,
 };
 
-use crate::{auth, proxy, sink, template};
+use crate::{auth, proxy, sink, spiffe, template};
 
 /// Returns all tables, in documentation order.
 pub fn tables() -> Vec<&'static KeyTable> {
@@ -22,6 +22,7 @@ pub fn tables() -> Vec<&'static KeyTable> {
     tables.extend(proxy::TABLES);
     tables.extend([&sink::config::SINK, &sink::config::FILE]);
     tables.extend(template::keys::TABLES);
+    tables.push(&spiffe::config::SPIFFE);
     tables
 }
 
@@ -91,6 +92,12 @@ pub const TOP: KeyTable = KeyTable {
             ValueType::Stanza,
             no_default,
             "Child process that receives secrets as environment variables.",
+        ),
+        key(
+            "spiffe",
+            ValueType::Stanza,
+            no_default,
+            "Provides a workload identity over the SPIFFE Workload API and in files.",
         ),
         key(
             "pid_file",

@@ -29,6 +29,7 @@ pub use self::options::Options;
 use crate::auth::config::AutoAuth;
 use crate::auth::methods::Method;
 use crate::proxy::config::{ProxyConfig, TokenUse};
+use crate::spiffe::config::SpiffeConfig;
 use crate::template::config::TemplateConfig;
 
 /// The agent's complete configuration.
@@ -44,6 +45,8 @@ pub struct AgentConfig {
     pub proxy: ProxyConfig,
     /// `template`, `template_config`, `env_template`, `exec`: how secrets are rendered.
     pub template: TemplateConfig,
+    /// `spiffe`: the workload identity.
+    pub spiffe: Option<SpiffeConfig>,
     /// `pid_file`: the file that receives the process ID.
     pub pid_file: Option<PathBuf>,
     /// `exit_after_auth`: exit once the sinks and templates are written.
@@ -61,6 +64,7 @@ struct Draft {
     auto_auth: Option<AutoAuth>,
     proxy: ProxyConfig,
     template: TemplateConfig,
+    spiffe: Option<SpiffeConfig>,
     pid_file: Option<Configured<PathBuf>>,
     exit_after_auth: Option<Configured<bool>>,
     warnings: Vec<String>,
@@ -105,7 +109,8 @@ impl AgentConfig {
     /// There is nothing to write, and no request to forward.
     pub(crate) fn require_work(&self) -> Result<(), ConfigError> {
         let has_sink = self.auto_auth.iter().any(|auth| !auth.sinks.is_empty());
-        if has_sink || !self.template.is_empty() {
+        let is_served = |spiffe: &SpiffeConfig| !self.exit_after_auth || spiffe.directory.is_some();
+        if has_sink || !self.template.is_empty() || self.spiffe.as_ref().is_some_and(is_served) {
             return Ok(());
         }
 
@@ -175,6 +180,10 @@ impl Draft {
             self.auto_auth = Some(AutoAuth::read(section, &mut self.warnings)?);
         }
 
+        if let Some(section) = top.block("spiffe")? {
+            self.spiffe = Some(SpiffeConfig::read(section, &mut self.warnings)?);
+        }
+
         self.proxy.read(&mut top, &mut self.warnings)?;
         self.template.read(&mut top, &mut self.warnings)?;
         top.finish(&mut self.warnings)
@@ -198,6 +207,13 @@ impl Draft {
                  sets wrap_ttl"
                     .to_owned(),
             );
+        }
+
+        if self.spiffe.is_some() && (self.auto_auth.is_none() || is_wrapped) {
+            return Err(ConfigError::Missing {
+                key: "spiffe",
+                problem: "requires auto_auth, with a method that does not set wrap_ttl",
+            });
         }
 
         self.warnings.extend(self.proxy.warnings());
@@ -269,6 +285,7 @@ impl Draft {
             auto_auth: self.auto_auth,
             proxy: self.proxy,
             template: self.template,
+            spiffe: self.spiffe,
             pid_file: self.pid_file.map(|configured| configured.value),
             exit_after_auth,
             warnings: self.warnings,

@@ -119,6 +119,7 @@ fn needs_restart(old: &AgentConfig, new: &AgentConfig) -> Vec<&'static str> {
         ),
         ("namespace", old.cluster.namespace != new.cluster.namespace),
         ("auto_auth", old.auto_auth != new.auto_auth),
+        ("spiffe", old.spiffe != new.spiffe),
         (
             "listener, cache, api_proxy",
             debug(&old.proxy) != debug(&new.proxy),
