@@ -40,6 +40,10 @@ pub(super) fn generate(
         config["template"] = templates.collect();
     }
 
+    if let Some(stanza) = super::spiffe::stanza(annotations, role) {
+        config["spiffe"] = stanza;
+    }
+
     let cache = annotations.flag(&table::CACHE_ENABLE);
     let quit = annotations.flag(&table::ENABLE_QUIT);
     if role == Role::Sidecar && (cache || quit) {

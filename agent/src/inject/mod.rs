@@ -17,6 +17,7 @@ mod pod;
 mod secrets;
 mod server;
 mod spec;
+mod spiffe;
 pub mod table;
 pub mod values;
 

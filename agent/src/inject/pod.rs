@@ -7,7 +7,7 @@ use super::annotation::PREFIXES;
 use super::secrets::{self, SecretFile};
 use super::spec::{Role, list};
 use super::values::{AnnotationError, Annotations};
-use super::{account, container, table};
+use super::{account, container, spiffe, table};
 
 /// Returns whether the fields that injection modifies have the expected types.
 fn is_pod(pod: &Value) -> bool {
@@ -36,8 +36,24 @@ pub(super) fn inject(
     warnings.extend(super::config::unused_role_warning(annotations));
     let roles = roles(annotations)?;
     let account = account::find(pod, annotations)?;
-    let secret_mounts = secret_mounts(annotations, &files)?;
+    let mut secret_mounts = secret_mounts(annotations, &files)?;
     let mut patched = pod.clone();
+
+    let mut has_socket = false;
+    if let Some(mount) = spiffe::mount(annotations) {
+        if secret_mounts
+            .iter()
+            .any(|other| other["mountPath"] == mount["mountPath"])
+        {
+            let problem = format!("spiffe-role reserves the directory {}", mount["mountPath"]);
+            return Err(annotations.error(&table::SECRET_VOLUME_PATH, None, problem));
+        }
+        secret_mounts.push(mount);
+        spiffe::join_agent_group(&mut patched, annotations);
+        has_socket = roles.contains(&Role::Sidecar);
+    }
+    let sidecar_starts_first =
+        container::is_native_sidecar(pod, annotations) && annotations.flag(&table::INIT_FIRST);
 
     let mut volumes: Vec<Value> = roles
         .iter()
@@ -71,6 +87,11 @@ pub(super) fn inject(
             let name = container["name"].as_str().unwrap_or_default();
             if targets.is_none_or(|targets| targets.iter().any(|target| target == name)) {
                 add_secret_mounts(container, &secret_mounts, annotations)?;
+                // An init container would wait forever for a sidecar that starts after it.
+                let keeps_running = kind == "containers" || container["restartPolicy"] == "Always";
+                if has_socket && (keeps_running || sidecar_starts_first) {
+                    spiffe::add_variable(container);
+                }
             }
         }
     }

@@ -58,6 +58,8 @@ annotations! {
         "Also write the agent's token to the file `token` in `secret-volume-path`.");
     INJECT_CONTAINERS = plain("agent-inject-containers", Text, "all",
         "Comma-separated containers that mount the files. Init containers always mount them.");
+    SPIFFE_ROLE = plain("spiffe-role", Text, "",
+        "Role of the `spiffe` engine. Gives the pod a [workload identity](#workload-identity).");
 
     ROLE = plain("role", Text, "", "Role to log in as. Required for the `kubernetes` method, and ignored by methods without roles, such as `approle`.");
     AUTH_TYPE = plain("auth-type", Text, "kubernetes", "Auth method.")

@@ -4,6 +4,7 @@ mod mounts;
 mod page;
 mod pods;
 mod rejections;
+mod spiffe;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
