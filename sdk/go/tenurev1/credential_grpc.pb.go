@@ -29,6 +29,10 @@ type CredentialServiceClient interface {
 	// Otherwise behaves like IssueDatabaseCredential. Requires `read` on `<mount>/creds/<role>`, or
 	// with `sts`, `update` on `<mount>/sts/<role>`.
 	IssueAwsCredential(ctx context.Context, in *IssueAwsCredentialRequest, opts ...grpc.CallOption) (*IssueAwsCredentialResponse, error)
+	// Issues a SPIFFE certificate that is named after the caller's entity. It has no lease, and any
+	// node serves the call. Fails with PERMISSION_DENIED and reason IDENTITY_DENIED if the name is
+	// denied. Requires `update` on `<mount>/role/<role>/mintx509`.
+	IssueSvid(ctx context.Context, in *IssueSvidRequest, opts ...grpc.CallOption) (*IssueSvidResponse, error)
 }
 
 type credentialServiceClient struct {
@@ -66,6 +70,15 @@ func (c *credentialServiceClient) IssueAwsCredential(ctx context.Context, in *Is
 	return out, nil
 }
 
+func (c *credentialServiceClient) IssueSvid(ctx context.Context, in *IssueSvidRequest, opts ...grpc.CallOption) (*IssueSvidResponse, error) {
+	out := new(IssueSvidResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.CredentialService/IssueSvid", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // CredentialServiceServer is the server API for CredentialService service.
 // All implementations must embed UnimplementedCredentialServiceServer
 // for forward compatibility
@@ -82,6 +95,10 @@ type CredentialServiceServer interface {
 	// Otherwise behaves like IssueDatabaseCredential. Requires `read` on `<mount>/creds/<role>`, or
 	// with `sts`, `update` on `<mount>/sts/<role>`.
 	IssueAwsCredential(context.Context, *IssueAwsCredentialRequest) (*IssueAwsCredentialResponse, error)
+	// Issues a SPIFFE certificate that is named after the caller's entity. It has no lease, and any
+	// node serves the call. Fails with PERMISSION_DENIED and reason IDENTITY_DENIED if the name is
+	// denied. Requires `update` on `<mount>/role/<role>/mintx509`.
+	IssueSvid(context.Context, *IssueSvidRequest) (*IssueSvidResponse, error)
 	mustEmbedUnimplementedCredentialServiceServer()
 }
 
@@ -97,6 +114,9 @@ func (UnimplementedCredentialServiceServer) GetStaticCredential(context.Context,
 }
 func (UnimplementedCredentialServiceServer) IssueAwsCredential(context.Context, *IssueAwsCredentialRequest) (*IssueAwsCredentialResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method IssueAwsCredential not implemented")
+}
+func (UnimplementedCredentialServiceServer) IssueSvid(context.Context, *IssueSvidRequest) (*IssueSvidResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method IssueSvid not implemented")
 }
 func (UnimplementedCredentialServiceServer) mustEmbedUnimplementedCredentialServiceServer() {}
 
@@ -165,6 +185,24 @@ func _CredentialService_IssueAwsCredential_Handler(srv interface{}, ctx context.
 	return interceptor(ctx, in, info, handler)
 }
 
+func _CredentialService_IssueSvid_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(IssueSvidRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CredentialServiceServer).IssueSvid(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.CredentialService/IssueSvid",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CredentialServiceServer).IssueSvid(ctx, req.(*IssueSvidRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 var _CredentialService_serviceDesc = grpc.ServiceDesc{
 	ServiceName: "tenure.v1.CredentialService",
 	HandlerType: (*CredentialServiceServer)(nil),
@@ -180,6 +218,10 @@ var _CredentialService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "IssueAwsCredential",
 			Handler:    _CredentialService_IssueAwsCredential_Handler,
+		},
+		{
+			MethodName: "IssueSvid",
+			Handler:    _CredentialService_IssueSvid_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

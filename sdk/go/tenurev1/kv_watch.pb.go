@@ -109,7 +109,7 @@ type KvServiceWatchRequest struct {
 
 	// The path of a kv mount of either version, such as "secret", or of a database mount to watch
 	// static roles. If empty, `path` is the full path that SecretsService.Read takes, such as
-	// "secret/data/app" or "database/static-creds/reports".
+	// "secret/data/app", "database/static-creds/reports" or "spiffe/trust/current".
 	Mount string `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
 	// The name of the secret or static role within the mount, such as "app/db". With `prefix`, a
 	// directory, or empty for the whole mount.
