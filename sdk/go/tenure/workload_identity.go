@@ -10,6 +10,7 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -48,8 +49,9 @@ type workload struct {
 // The source generates its keys locally, and renews its certificate at half of the lifetime. It
 // watches the mount's CAs and denials, and rejects a peer that is denied or whose CA was removed.
 // If that happens to its own identity, it drops the key, closes the gRPC connections that used it,
-// and mints again until that succeeds. During an outage, it keeps the last list, and the last
-// certificate until that expires.
+// and mints again until that succeeds. It does the same if it can no longer learn of denials: a policy
+// denies the read of the list, or the session has no valid token and its login is rejected. During an
+// outage, it keeps the last list, and the last certificate until that expires.
 func (s *Session) WorkloadIdentity(ctx context.Context, role string, options ...WorkloadOption) (*TLSSource, error) {
 	w := &workload{session: s, role: role, listWanted: make(chan struct{}, 1), mintWanted: make(chan struct{}, 1)}
 	for _, option := range options {
@@ -111,14 +113,15 @@ func (w *workload) keepMinted(ctx context.Context) {
 	}
 }
 
-// renew mints an identity, and publishes it once the list is at least as new.
+// renew mints an identity, and publishes it once the list is at least as new. A source without a key
+// always reads the list, because it may have lost access to it.
 func (w *workload) renew(ctx context.Context) error {
 	certificate, err := w.mint(ctx)
 	if err != nil {
 		return err
 	}
 	id := parseSVID(certificate.Leaf)
-	if list := w.trust.list.Load(); list == nil || list.sequence < id.sequence {
+	if own, _, _ := w.certificates.state(); own.value.pair == nil || w.trust.list.Load().sequence < id.sequence {
 		if err := w.readList(ctx); err != nil {
 			return err
 		}
@@ -207,16 +210,27 @@ func (w *workload) readList(ctx context.Context) error {
 	if err != nil {
 		w.needsFullRead.Store(true)
 		w.withdrawIfDenied(err)
+		// A proxy's denial has no reason.
+		if errors.Is(err, ErrPermissionDenied) && reasonOf(err) != "" {
+			w.mu.Lock()
+			w.withdraw(err)
+			w.mu.Unlock()
+		}
 		return fmt.Errorf("failed to read %s/trust/current: %w", w.mount, err)
 	}
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.trust.replaceList(list)
-	if own, _, _ := w.certificates.state(); own.value.pair == nil {
-		// The denial may have been lifted.
+	own, _, _ := w.certificates.state()
+	if own.value.Leaf == nil {
+		return nil
+	}
+	id, isNew := parseSVID(own.value.Leaf), base == nil || base.sequence != list.sequence
+	if own.value.pair == nil && isNew && !list.denies(id.spiffeID, list.sequence) {
+		// A mint may succeed now.
 		notify(w.mintWanted)
-	} else if err := list.check(parseSVID(own.value.Leaf)); err != nil {
+	} else if err := list.check(id); err != nil {
 		w.withdraw(err)
 	}
 	return nil
@@ -231,10 +245,13 @@ func (w *workload) watchLogins(ctx context.Context) {
 }
 
 // withdrawIfDenied handles the denials that the list may not report: a disabled entity cannot read it.
+// Most logins do not reveal that an entity is disabled, so any rejected login counts once the token is invalid.
 func (w *workload) withdrawIfDenied(err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	if isDenial(err) {
-		w.mu.Lock()
-		defer w.mu.Unlock()
+		w.withdraw(err)
+	} else if current, _, err := w.session.state(); err != nil && isRejection(err) && !current.life.valid() {
 		w.withdraw(err)
 	}
 }

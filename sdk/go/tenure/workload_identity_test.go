@@ -1,6 +1,7 @@
 package tenure
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -123,6 +124,8 @@ func TestWorkloadIdentities(t *testing.T) {
 	start("renewals", 2*shortTTL, testWorkloadRenewals)
 	start("denied-server", time.Hour, testDeniedServer)
 	start("compromised", time.Hour, testCompromisedCA)
+	start("disabled-user", time.Hour, testDisabledUser)
+	start("denied-read", time.Hour, testDeniedTrustList)
 	start("denied-name", time.Hour, func(t *testing.T, d trustDomain) {
 		testDeniedClient(t, d,
 			func(string) { must(root.Write(ctx, d.mount+"/denied/orders", nil)) },
@@ -201,6 +204,55 @@ func testDeniedClient(t *testing.T, d trustDomain, deny, lift func(entityID stri
 	lift(entityID)
 	eventually(t, "the same channel works again", func() bool { return callOnce(t, own) == nil })
 	expectCalls(t, kept, codes.PermissionDenied)
+}
+
+func hasKey(s *TLSSource) bool {
+	own, _, _ := s.certificates.state()
+	return own.value.TLS() != nil
+}
+
+// Neither a userpass login nor a token reveals that its entity is disabled.
+func testDisabledUser(t *testing.T, d trustDomain) {
+	var password atomic.Value
+	setPassword := func(next string) {
+		must(d.root.Write(ctx, "auth/people/users/ann", Data{"password": next, "token_policies": d.mount}))
+		password.Store(next)
+	}
+	userpass := AuthFunc(func(ctx context.Context, c *Client) (*TokenInfo, error) {
+		return Userpass("ann", password.Load().(string)).WithMount("people").Login(ctx, c)
+	})
+	source := func(method AuthMethod) *TLSSource {
+		session := must(d.root.NewSession(ctx, method))
+		t.Cleanup(func() { _ = session.Close() })
+		return must(session.WorkloadIdentity(ctx, "service", WorkloadMount(d.mount)))
+	}
+	must(d.root.Write(ctx, "sys/auth/people", Data{"type": "userpass"}))
+	must(d.root.Write(ctx, d.mount+"/role/service", Data{"template": `{"sub": "spiffe://test/ann"}`, "dns_names": []string{}}))
+	setPassword("first")
+	withPassword, withToken := source(userpass), source(Token(must(d.root.Login(ctx, userpass)).Token.Expose()))
+	entityID := leafOf(withToken).Subject.SerialNumber
+
+	d.setDisabled(entityID, true)
+	eventually(t, "both drop their keys", func() bool { return !hasKey(withPassword) && !hasKey(withToken) })
+
+	d.setDisabled(entityID, false)
+	eventually(t, "the token's source recovers", func() bool { return hasKey(withToken) })
+	// A session never resends a rejected password.
+	expect(t, hasKey(withPassword), false)
+	setPassword("second")
+	eventually(t, "the password's source recovers", func() bool { return hasKey(withPassword) })
+}
+
+func testDeniedTrustList(t *testing.T, d trustDomain) {
+	orders, path := d.source("orders"), "sys/policies/acl/"+d.mount
+	policy := must(d.root.Read(ctx, path, nil)).Data["policy"].(string)
+
+	must(d.root.Write(ctx, path, Data{"policy": strings.Replace(policy, `"read"`, `"deny"`, 1)}))
+	eventually(t, "a mint is not enough", func() bool { return !hasKey(orders) && orders.Certificates().LastError() != nil })
+	expectError(t, errorOf(orders.Certificates().Current()), ErrPermissionDenied)
+
+	must(d.root.Write(ctx, path, Data{"policy": policy}))
+	eventually(t, "the source recovers", func() bool { return hasKey(orders) })
 }
 
 func testDeniedServer(t *testing.T, d trustDomain) {

@@ -69,7 +69,7 @@ func TestAWorkloadIdentitySurvivesFailuresUntilItExpires(t *testing.T) {
 	f, _ := mountSPIFFE(t, 2*shortTTL)
 	f.on("KvService/Watch", script{denied})
 	source := must(newSession(t, f).WorkloadIdentity(ctx, "role"))
-	f.on("SecretsService/Write", script{denied}).on("SecretsService/Read", script{denied})
+	f.on("SecretsService/Write", script{denied}).on("SecretsService/Read", script{sealed})
 	leaf := leafOf(source)
 
 	eventually(t, "a renewal fails", func() bool { return source.Certificates().LastError() != nil })
@@ -91,5 +91,60 @@ func TestADisabledEntityDropsItsKey(t *testing.T) {
 		f.on("SecretsService/Write", script{hang}).on(method, disabled)
 		trigger(source)
 		eventually(t, method+" drops the key", func() bool { return errorOf(source.Certificates().Current()) != nil })
+	}
+}
+
+func TestAFailedLoginDropsTheKeyOnlyWithoutAccess(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		login            error
+		isTokenRejected  bool
+		expectsKeyToStay bool
+	}{
+		"early login": {wrongLogin, false, true},
+		"outage":      {failure(codes.ResourceExhausted, "RATE_LIMITED", "no"), true, true},
+		"no access":   {wrongLogin, true, false},
+	} {
+		f, _ := mountSPIFFE(t, time.Hour)
+		session := newSession(t, f)
+		source := must(session.WorkloadIdentity(ctx, "role"))
+		f.on("AuthService/LoginAppRole", script{c.login})
+		current, _, _ := session.state()
+		if c.isTokenRejected {
+			current.life.invalidate()
+		}
+		current.life.markDue()
+
+		eventually(t, "a login fails", func() bool { return session.LastError() != nil })
+		_, nextFailure, _ := session.state()
+		<-nextFailure
+		eventually(t, name, func() bool { return hasKey(source) == c.expectsKeyToStay })
+	}
+}
+
+func TestADeniedNameIsNotMintedAtEachChange(t *testing.T) {
+	t.Parallel()
+	f, ca := mountSPIFFE(t, time.Hour)
+	session := newSession(t, f)
+	w := &workload{session: session, mount: "spiffe", mintWanted: make(chan struct{}, 1)}
+	w.certificates = newHandle(session, &entry[Certificate]{})
+	w.trust = newTrustStore(w.certificates.scope, session.Client(), w.mount)
+	expect(t, w.renew(ctx), nil)
+
+	for i, step := range []struct {
+		page  script
+		mints int
+	}{
+		{trustPage(2, false, ca, Data{"id": "spiffe://test/service"}), 1},
+		{trustPage(3, false, ca, Data{"id": "spiffe://test/other"}), 0},
+		{trustPage(4, false, ca, Data{"id": "spiffe://test/service", "before": 4}), 1},
+		{trustPage(4, false, ca), 0},
+	} {
+		f.on("SecretsService/Read", step.page)
+		expect(t, w.readList(ctx), nil)
+		expect(t, []int{i, len(w.mintWanted)}, []int{i, step.mints})
+		if step.mints > 0 {
+			<-w.mintWanted
+		}
 	}
 }
