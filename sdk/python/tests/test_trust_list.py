@@ -10,15 +10,17 @@ from unittest import mock
 
 import tenure
 from tenure._limited_log import LimitedLog
-from tenure._placeholder import PLACEHOLDER
 from tenure._trust import EMPTY_LIST, TrustList, read_list
 from tenure._watch import KvChanges
 from tenure._workload import ListUpdater
-from tenure._x509 import parse_certificate
+from tenure._x509 import PeerCertificate
 
 NAME = "spiffe://example.org/orders"
-PEER = dataclasses.replace(
-    parse_certificate(PLACEHOLDER.certificate.encode()),
+PEER = PeerCertificate(
+    expires_at=0,
+    alt_names=frozenset(),
+    serial_number="01",
+    subject_key_id=b"",
     uri=NAME,
     entity_id="entity",
     sequence=5,

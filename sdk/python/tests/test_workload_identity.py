@@ -7,10 +7,12 @@ import contextlib
 import json
 import socket
 import ssl
+import tempfile
 import threading
 import time
 import unittest
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 from unittest import mock
 
@@ -22,8 +24,6 @@ from support import TIMEOUT_S, error_of, eventually
 import tenure
 import tenure.aio
 from tenure._grpc_credentials import Identity
-from tenure._placeholder import PLACEHOLDER
-from tenure._tls import _create_context
 from tenure._x509 import parse_certificate
 
 SERVER, CLIENT = "stock.svc.internal", "spiffe://example.org/orders"
@@ -39,6 +39,14 @@ def call(channel: grpc.Channel) -> bytes | StatusCode:
 
 def works(channel: grpc.Channel) -> bool:
     return isinstance(call(channel), bytes)
+
+
+def postpone_for_an_hour(retry: Any, *_: object) -> None:
+    retry.at = time.monotonic() + 3_600
+
+
+def is_dropped(source: tenure.TlsSource) -> bool:
+    return error_of(source.certificates.current, tenure.PermissionDeniedError) is not None
 
 
 def hold(channel: Any, kind: str = "blocking") -> Any:
@@ -67,10 +75,10 @@ class WorkloadIdentityTest(unittest.IsolatedAsyncioTestCase):
         template = json.dumps({"sub": f"spiffe://example.org/{name}"})
         self.role = {"template": template, "dns_names": [f"{name}.svc.internal"]}
         root.write(f"{mount}/role/service", self.role)
-        policy = f"""
+        self.policy = f"""
             path "{mount}/role/service/*" {{ capabilities = ["update"] }}
             path "{mount}/trust/current" {{ capabilities = ["read"] }}"""
-        root.write(f"sys/policies/acl/{mount}", {"policy": policy})
+        root.write(f"sys/policies/acl/{mount}", {"policy": self.policy})
 
     def login(self, name: str) -> tenure.AppRole:
         path = f"auth/{self.mount}/role/{name}"
@@ -129,7 +137,7 @@ class WorkloadIdentityTest(unittest.IsolatedAsyncioTestCase):
         codes = [await asyncio.to_thread(stream.code) for stream in streams]
         self.assertEqual(codes, 3 * [StatusCode.CANCELLED] + 9 * [StatusCode.PERMISSION_DENIED])
         self.assertEqual(streams[-1].details(), f"the identity {CLIENT} is denied")
-        await until(lambda: error_of(orders.certificates.current, tenure.PermissionDeniedError))
+        await until(lambda: is_dropped(orders))
         self.assertRaisesRegex(tenure.PermissionDeniedError, f"{CLIENT} is denied", call, own)
         self.assertRaises(tenure.PermissionDeniedError, orders.client_context)
         denied = error_of(lambda: self.source("orders"), tenure.PermissionDeniedError)
@@ -146,30 +154,25 @@ class WorkloadIdentityTest(unittest.IsolatedAsyncioTestCase):
 
     async def test_a_denied_server_stops_serving_and_recovers(self) -> None:
         stock, orders = self.source("stock"), self.source("orders")
-        service = self.server(stock)
+        service = self.stack.enter_context(serve(stock, "*"))
         channel = self.channel(orders, service)
         stream = hold(channel)
+        stolen = stock._identity()
 
         self.root.write(f"{self.mount}/denied/stock")
         self.assertEqual(stream.code(), StatusCode.CANCELLED)
         self.assertEqual(await results_of(channel, "blocking"), {StatusCode.UNAVAILABLE})
+
         context = orders.client_context(alpn_protocols=["h2"])
         address = "127.0.0.1", int(service.target.rpartition(":")[2])
         with (
             socket.create_connection(address, TIMEOUT_S) as plain,
-            self.assertRaises(ssl.SSLCertVerificationError),
-        ):
-            context.wrap_socket(plain, server_hostname=SERVER)
-
-        # The placeholder's key is public, so the server must not accept it from a client.
-        lenient = _create_context(PLACEHOLDER, (), False, True, ("h2",))
-        lenient.check_hostname, lenient.verify_mode = False, ssl.CERT_NONE
-        with (
-            socket.create_connection(address, TIMEOUT_S) as plain,
             contextlib.suppress(ssl.SSLError, ConnectionError),
-            lenient.wrap_socket(plain) as secured,
+            context.wrap_socket(plain, server_hostname=SERVER) as secured,
         ):
             self.assertEqual(secured.recv(1), b"", "an accepted client gets HTTP/2 settings")
+        # The server's own certificate passes the handshake.
+        self.assertFalse(works(self.static_channel(stolen, service)))
 
         fresh = self.channel(orders, service)
         self.assertEqual(call(fresh), StatusCode.UNAVAILABLE)
@@ -178,7 +181,9 @@ class WorkloadIdentityTest(unittest.IsolatedAsyncioTestCase):
         await until(lambda: works(channel) and works(fresh))
 
         stream = hold(channel)
-        stock.close()
+        # A signal handler may close the source while its thread is in `current`.
+        with stock._trust._worker.lock:
+            stock.close()
         self.assertEqual(stream.code(), StatusCode.CANCELLED)
 
     async def test_a_disabled_entity_is_cut_off_and_recovers(self) -> None:
@@ -200,6 +205,86 @@ class WorkloadIdentityTest(unittest.IsolatedAsyncioTestCase):
         self.root.write(entity, {"disabled": False})
         await until(lambda: works(own))
         self.assertEqual(call(stolen), StatusCode.PERMISSION_DENIED)
+
+    async def test_a_disabled_entity_drops_its_identity_with_any_login(self) -> None:
+        root, mount = self.root, self.mount
+        template = json.dumps({"sub": "spiffe://example.org/{{identity.entity.id}}"})
+        root.write(f"{mount}/role/service", {"template": template, "dns_names": []})
+        root.write(f"sys/auth/{mount}-users", {"type": "userpass"})
+        root.write(f"auth/{mount}-users/users/a", {"password": "b", "token_policies": mount})
+        user = tenure.Userpass("a", "b", f"{mount}-users")
+        info = root.login(user)
+        file = Path(self.stack.enter_context(tempfile.TemporaryDirectory()), "token")
+        file.write_text(info.token.expose())
+        methods: list[Any] = [user, tenure.Token(info.token), tenure.TokenFile(file)]
+        sources = [root.session(method).workload_identity("service", mount) for method in methods]
+
+        root.write(f"identity/entity/id/{info.entity_id}", {"disabled": True})
+        await until(lambda: all(map(is_dropped, sources)))
+        root.write(f"identity/entity/id/{info.entity_id}", {"disabled": False})
+        await until(lambda: all(source.certificates.current() for source in sources[1:]))
+        # A session never sends a rejected password again.
+        self.assertTrue(is_dropped(sources[0]))
+
+    async def test_only_lost_access_drops_an_identity(self) -> None:
+        method = mock.Mock(spec=["login"], wraps=self.login("orders"))
+        session = self.root.session(method)
+        orders = session.workload_identity("service", self.mount)
+        first, token = orders.certificates.current(), session._worker.login
+
+        def fail_logins(error: tenure.TenureError) -> None:
+            method.login.side_effect = error
+            attempts = method.login.call_count
+            session._worker.wake()
+            eventually(lambda: method.login.call_count >= attempts + 3)
+
+        refusal = tenure.InvalidArgumentError("refused", StatusCode.INVALID_ARGUMENT)
+        token.lifetime._is_final = True
+        fail_logins(refusal)
+        self.assertIs(orders.certificates.current(), first)
+
+        self.stack.enter_context(mock.patch("tenure._worker.RETRY_MAX_S", 0.25))
+        fail_logins(outage := tenure.UnavailableError("the auth method's service is down"))
+        token.client.revoke_self()
+        await until(lambda: isinstance(orders._trust.last_error, tenure.InvalidTokenError))
+        fail_logins(outage)
+        self.assertIs(orders.certificates.current(), first)
+
+        method.login.side_effect = refusal
+        await until(lambda: is_dropped(orders))
+        method.login.side_effect = None
+        await until(orders.certificates.current)
+
+    async def test_an_identity_is_dropped_while_the_list_is_denied(self) -> None:
+        orders, path = self.source("orders"), f"sys/policies/acl/{self.mount}"
+        self.root.write(path, {"policy": self.policy.replace('"read"', '"deny"')})
+        await until(lambda: is_dropped(orders))
+
+        # The token may still mint.
+        worker: Any = orders.certificates._worker
+        last = worker.latest
+        for _ in range(3):
+            error = orders._trust.last_error
+            await until(lambda: orders._trust.last_error is not error)  # noqa: B023
+        self.assertIs(worker.latest, last)
+        self.root.write(path, {"policy": self.policy})
+        await until(orders.certificates.current)
+
+    async def test_a_denied_name_is_not_minted_at_each_change(self) -> None:
+        self.stack.enter_context(mock.patch("tenure._worker.Retry.failed", postpone_for_an_hour))
+        orders = self.source("orders")
+        self.root.write(f"{self.mount}/denied/orders")
+        worker: Any = orders.certificates._worker
+        await until(lambda: worker._retry.at)
+
+        with mock.patch.object(worker, "_issue", wraps=worker._issue) as mint:
+            for name in "abc":
+                known = worker._attempted_list
+                self.root.write(f"{self.mount}/denied/{name}")
+                await until(lambda: worker._attempted_list is not known)  # noqa: B023
+            self.root.delete(f"{self.mount}/denied/orders")
+            await until(orders.certificates.current)
+        self.assertEqual(mint.call_count, 1)
 
     async def test_services_replace_a_compromised_ca(self) -> None:
         service, orders = self.server(self.source("stock")), self.source("orders")

@@ -12,11 +12,10 @@ from typing import NamedTuple
 
 import grpc
 
-from ._errors import ExpiredError, TenureError
+from ._errors import TenureError
 from ._lifetime import renewal_margin
 from ._limited_log import LimitedLog
 from ._pki import Certificate
-from ._placeholder import PLACEHOLDER
 
 # gRPC's options are 32-bit integers, and the largest one means no limit.
 _OPTION_MAX_MS = 2**31 - 2
@@ -57,9 +56,8 @@ def server_credentials(current: Callable[[], Identity]) -> grpc.ServerCredential
         except TenureError as error:
             # After an exception, gRPC would complete the handshake with the previous CAs.
             log.warning("rejected a TLS handshake", error)
-            # An expired certificate shows clients the cause, but a denied one would still verify.
-            if not isinstance(error, ExpiredError):
-                latest = Identity(PLACEHOLDER, ())
+            # gRPC needs a key, so the last one stays. Only a client with that same key and
+            # certificate passes verification, and `allow` rejects its calls.
             return configuration(Identity(latest.certificate, ()))
 
     return grpc.dynamic_ssl_server_credentials(configuration(latest), fetch, True)

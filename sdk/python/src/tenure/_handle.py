@@ -25,8 +25,8 @@ class HandleWorker(Worker, Generic[T]):
         super().__init__()
         self.session = session
         self.changed = Signal()
-        # Guards the attributes below.
-        self.lock = threading.Lock()
+        # Guards the attributes below. Reentrant, because a signal handler may close a TLS source.
+        self.lock = threading.RLock()
         self.value: T | TenureError = value
         # For a leased value, the lifetimes of the lease and of its token.
         self.lifetimes = lifetimes

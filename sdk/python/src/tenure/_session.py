@@ -154,15 +154,16 @@ class Session:
         The identity is replaced at half of its lifetime, and stays in use during an outage until it
         expires. The server pushes CA rotations and denials. While this service is denied, its
         servers reject all calls, and its channels raise `PermissionDeniedError`. Both recover when
-        the denial is lifted. Servers check their clients' denials with `allow`, but clients rely on
-        the expiry of their servers' certificates.
+        the denial is lifted. The same applies while the session has lost access to the trust list.
+        Servers check their clients' denials with `allow`, but clients rely on the expiry of their
+        servers' certificates.
         """
         worker, mount = self._open_worker(), mount.strip("/") or "spiffe"
         if not role:
             raise ConfigError(f"the role is empty: specify a role of the mount {mount}")
         trust = ListUpdater(worker, mount, self._watcher(mount, "current"))
-        trust.own = IdentityUpdater(worker, f"{mount}/role/{role}/mintx509", trust)
-        return _start_source(trust.own, trust, trust.changed, trust.own.changed)
+        own = IdentityUpdater(worker, f"{mount}/role/{role}/mintx509", trust)
+        return _start_source(own, trust, trust.changed, own.changed)
 
     def track_secret(self, path: str, *, mount: str = "secret") -> Handle[KvSecret]:
         """Reads a kv secret, and returns a handle that always holds its latest version.

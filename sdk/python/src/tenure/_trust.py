@@ -50,11 +50,14 @@ class TrustList(Trust):
             return UnavailableError(f"the issuer of {name} is no longer in the trust bundle")
         return None
 
+    def denies_new_identities(self, name: str) -> bool:
+        return name in self.denials and self.denials[name].before == math.inf
+
 
 EMPTY_LIST = TrustList(())
 
 
-def identity_denied(message: str, reason: str = "IDENTITY_DENIED") -> PermissionDeniedError:
+def identity_denied(message: str, reason: str | None = "IDENTITY_DENIED") -> PermissionDeniedError:
     error = PermissionDeniedError(message)
     error.reason = reason
     return error

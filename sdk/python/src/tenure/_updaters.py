@@ -147,8 +147,11 @@ class CredentialUpdater(HandleWorker[C]):
             due = min(due, issued.owner.lifetime.expires_at) if issued.owner is login else 0
         return max(due, self._retry.at)
 
+    def _may_issue_with(self, login: Login) -> bool:
+        return login.lifetime.is_valid()
+
     def _replace(self, login: Login) -> None:
-        if not login.lifetime.is_valid():
+        if not self._may_issue_with(login):
             self._fail(self.session.error or InvalidTokenError("the session is logging in again"))
             return
         try:
@@ -215,6 +218,13 @@ class WatchUpdater(HandleWorker[T]):
         """Reads the value, and either clears `_read_retry` or postpones `retry`."""
         raise NotImplementedError
 
+    def _rejected_login(self, error: TenureError | None) -> TenureError | None:
+        """If `error` rejects the token, returns why the session cannot replace it, if it cannot."""
+        cause = self.session.error
+        if not isinstance(error, InvalidTokenError) or cause is None or cause.is_transient:
+            return None
+        return cause if _is_rejection(cause) or isinstance(cause, InvalidTokenError) else None
+
     def stop(self) -> None:
         super().stop()
         self._watch.close()
@@ -240,8 +250,7 @@ class SecretUpdater(WatchUpdater[T]):
                 self.withdraw(error)
                 self._read_retry = None
                 return
-            cause = self.session.error
-            if isinstance(error, InvalidTokenError) and cause and _is_rejected_login(cause):
+            if cause := self._rejected_login(error):
                 self.withdraw(cause)
             else:
                 self.error = error
@@ -254,7 +263,3 @@ def _is_rejection(error: TenureError) -> bool:
     if isinstance(error, NamespaceUnsupportedError):
         return False
     return isinstance(error, ConfigError) or error.code in _REJECTIONS
-
-
-def _is_rejected_login(error: TenureError) -> bool:
-    return _is_rejection(error) or isinstance(error, InvalidTokenError)

@@ -1,17 +1,18 @@
 """The threads that keep a workload identity valid, and its mount's bundle and denials current.
 
-A disabled entity gets no more lists, so the server's errors can also withdraw the identity.
+A source that has lost access to the list would miss denials, so it drops its identity too.
 """
 
 from __future__ import annotations
 
 import contextlib
+import math
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING
 
-from ._errors import TenureError, UnavailableError
+from ._errors import PermissionDeniedError, TenureError, UnavailableError
 from ._lifetime import SESSION_SCHEDULE, Lifetime
 from ._login import Login, LoginWorker
 from ._pki import Certificate
@@ -48,8 +49,6 @@ class ListUpdater(WatchUpdater[Trust]):
         # Keeps an older result from replacing a newer one.
         self._reading = threading.Lock()
         self._needs_full_read = True
-        # The updater of the source's own identity. It is set before this worker starts.
-        self.own: IdentityUpdater
 
     def read(self, client: Client) -> None:
         """Reads the changes, or the whole list after a failed read or a restart of the watch."""
@@ -60,9 +59,14 @@ class ListUpdater(WatchUpdater[Trust]):
             self._needs_full_read = False
             self.publish(self.latest)
 
+    def lost_access(self) -> TenureError | None:
+        """Returns why the list can no longer be read, unless the cause is an outage."""
+        error = self.error
+        return error if isinstance(error, PermissionDeniedError) else self._rejected_login(error)
+
     def _on_watch(self, result: KvChanges | TenureError) -> None:
         if isinstance(result, TenureError):
-            self._report("failed to watch the trust list", result)
+            self.warn("failed to watch the trust list", result)
         elif result.is_state:
             with self._reading:
                 self._needs_full_read = True
@@ -74,12 +78,12 @@ class ListUpdater(WatchUpdater[Trust]):
         except TenureError as error:
             self.session.check_error(self._login, error)
             self.error = error
-            retry.postpone(RETRY_MAX_S)
-            self._report("failed to read the trust list", error)
-
-    def _report(self, event: str, error: TenureError) -> None:
-        self.own.drop_if_denied_by(error)
-        self.warn(event, error)
+            if self.lost_access():
+                retry.failed(error)
+            else:
+                retry.postpone(RETRY_MAX_S)
+            self.warn("failed to read the trust list", error)
+            self.changed.notify()
 
 
 class IdentityUpdater(CredentialUpdater[Certificate]):
@@ -92,10 +96,9 @@ class IdentityUpdater(CredentialUpdater[Certificate]):
         self._trust = trust
         # Keeps a decision about one certificate from withdrawing the next.
         self._deciding = threading.RLock()
-        self._login_error = session.error
         super().__init__(session, self._mint)
         # The list with which a dropped identity was last minted again.
-        self._attempted_list = trust.value
+        self._attempted_list = trust.latest
         trust.changed.add(self._check_own)
 
     def _mint(self, client: Client) -> Certificate:
@@ -123,21 +126,26 @@ class IdentityUpdater(CredentialUpdater[Certificate]):
         return certificate
 
     def step(self) -> float:
-        if (error := self.session.error) and error is not self._login_error:
-            self._login_error = error
-            self.drop_if_denied_by(error)
-        if self._is_dropped() and self._attempted_list is not (current := self._trust.value):
-            self._attempted_list, self._retry = current, Retry()
+        if cause := self._trust.lost_access():
+            message = f"the trust list can no longer be read: {cause.message}"
+            self._drop(identity_denied(message, cause.reason))
+        if not self._is_dropped():
+            return super().step()
+
+        # The next successful read wakes this worker.
+        if self._trust.error:
+            return math.inf
+        if self._attempted_list is not (current := self._trust.latest):
+            self._attempted_list = current
+            name = parse_certificate(self.latest.certificate.encode()).uri
+            if not current.denies_new_identities(name):
+                self._retry = Retry()
         return super().step()
 
     def publish(self, value: Certificate, lifetimes: Sequence[Lifetime] = ()) -> None:
         with self._deciding:
             super().publish(value, lifetimes)
             self._check_own()
-
-    def drop_if_denied_by(self, error: TenureError) -> None:
-        if error.reason in ("ENTITY_DISABLED", "IDENTITY_DENIED"):
-            self._drop(identity_denied(error.message, error.reason))
 
     def _check_own(self) -> None:
         with self._deciding:
@@ -165,6 +173,11 @@ class IdentityUpdater(CredentialUpdater[Certificate]):
     def _replace_at(self, login: Login) -> float:
         return self._retry.at if self._is_dropped() else super()._replace_at(login)
 
+    def _may_issue_with(self, login: Login) -> bool:
+        # A rejected token works again once its entity is enabled, and the session keeps sending it.
+        return login.lifetime.is_valid() or not self.session.can_log_in
+
     def _fail(self, error: TenureError) -> None:
-        self.drop_if_denied_by(error)
+        if error.reason in ("ENTITY_DISABLED", "IDENTITY_DENIED"):
+            self._drop(identity_denied(error.message, error.reason))
         super()._fail(error)
