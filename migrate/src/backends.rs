@@ -124,6 +124,7 @@ impl Contents<'_> {
                 self.roles("roles/", kubernetes::role).await;
             }
             Adapter::Pki => self.copy_pki().await,
+            Adapter::Spiffe => self.copy_spiffe().await,
             Adapter::Ssh => {
                 self.roles("roles/", ssh::role).await;
                 ssh::report_ca(migration, mount).await;
@@ -220,6 +221,22 @@ impl Contents<'_> {
                 "Keep its clients on the source, or move them to the issue and sign endpoints.";
             leftovers::report_enabled(self.migration, &path, &problem, remedy).await;
         }
+    }
+
+    /// The roles depend on every denial, because they would mint a denied name again.
+    async fn copy_spiffe(&self) {
+        let migration = self.migration;
+        let mount = &self.mount.path;
+        self.settings("config", None, fields::spiffe_config).await;
+
+        if migration.source.is_tenure {
+            self.each(Kind::Settings, "denied/", fields::without_fields)
+                .await;
+            let failed = migration.failure_under(&format!("{mount}denied/"));
+            let blocker = failed.and_then(|name| dependencies::on(migration, &name));
+            dependencies::block_mount(migration, self.mount, blocker);
+        }
+        self.roles("role/", fields::spiffe_role).await;
     }
 
     /// Copies a `config` without which nobody can log in. If that fails and Tenure has another

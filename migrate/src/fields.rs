@@ -60,6 +60,28 @@ pub(crate) fn role(migration: &Migration, record: &mut Record) -> Result<bool> {
     Ok(true)
 }
 
+/// For an object that has no settings.
+pub(crate) fn without_fields(_: &Migration, record: &mut Record) -> Result<bool> {
+    record.fields.clear();
+    Ok(true)
+}
+
+pub(crate) fn spiffe_config(migration: &Migration, record: &mut Record) -> Result<bool> {
+    migration.differs(
+        &record.name,
+        "The keys that sign SPIFFE identities cannot be read, so Tenure has its own.",
+        "Have verifiers fetch Tenure's bundle, and move services that call each other together.",
+    );
+    Ok(true)
+}
+
+pub(crate) fn spiffe_role(migration: &Migration, record: &mut Record) -> Result<bool> {
+    if let Some(template) = record.fields.get_mut("template") {
+        rewrite_template(migration, &record.name, template);
+    }
+    role(migration, record)
+}
+
 /// Replaces the source's identifiers in a value of the role `name`, if it is a template.
 pub(crate) fn rewrite_template(migration: &Migration, name: &str, value: &mut Value) {
     let Some(template) = value.as_str().filter(|text| text.contains("{{")) else {

@@ -36,6 +36,7 @@ pub enum Adapter {
     KubernetesEngine,
     Kv,
     Pki,
+    Spiffe,
     Ssh,
     Totp,
     Transit,

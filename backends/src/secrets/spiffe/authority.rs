@@ -32,7 +32,7 @@ const NOTICE_IN_REFRESH_HINTS: u64 = 3;
 const EXPIRED: RequestError = RequestError::new(
     ErrorKind::FailedPrecondition,
     "AUTHORITY_EXPIRED",
-    "the signing key expired while the cluster was stopped, and is replaced within a minute",
+    "the mount has no valid signing key after a long stop or a restore; retry in a minute",
 );
 
 const COMPROMISED: Field = Field::new(
@@ -71,6 +71,10 @@ pub(super) struct Authority {
 }
 
 impl Authority {
+    pub fn remaining_ms(&self, now: UnixMillis) -> u64 {
+        (self.expires * 1_000).saturating_sub(now.get())
+    }
+
     /// Returns when an identity that it signs at `now` expires.
     pub fn expiry(&self, now: UnixMillis, ttl: u64) -> u64 {
         now.as_seconds().saturating_add(ttl).min(self.expires)
@@ -134,16 +138,16 @@ impl Kind {
                 .map(|key| (key, Vec::new())),
         };
 
-        let hints = if all.is_empty() {
-            0
-        } else {
-            NOTICE_IN_REFRESH_HINTS
-        };
+        // The notice is cut short if identities would otherwise all expire with the current signer.
+        let remaining_ms = signer(all, now).map_or(0, |current| current.remaining_ms(now));
+        let notice_ms = NOTICE_IN_REFRESH_HINTS * config.bundle_refresh_hint * 1_000;
+        let signs_from_ms = now.get() + notice_ms.min(remaining_ms / 4 * 3);
+
         all.extend(generated.map(|(key, certificate)| Authority {
             key,
             certificate,
             created_ms: now.get(),
-            signs_from_ms: now.get() + hints * config.bundle_refresh_hint * 1_000,
+            signs_from_ms,
             expires,
         }));
         Ok(())

@@ -159,7 +159,7 @@ pub(super) fn deny_entities(
         return Ok(());
     }
 
-    let kept_ms = trust.identity_life_ms();
+    let kept_ms = trust.denial_ms(request.context.now);
     for id in ids {
         append(request, &mut trust, id.to_string(), Some(kept_ms))?;
     }
@@ -216,9 +216,10 @@ fn deny(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
 
     let mut reply = to_reply(&config, &path, &denied);
-    if !role::any_can_mint(request, &name)? {
-        let warning = "no role can mint this SPIFFE ID; check its spelling, and give only its \
-                       path, without the trust domain";
+    let has_domain = request.segments("path").first() == Some(&config.trust_domain.as_str());
+    if has_domain || !role::any_can_mint(request, &name)? {
+        let warning = "this SPIFFE ID may belong to no service; check its spelling, and give only \
+                       its path, without the trust domain";
         reply.warnings.push(warning.to_owned());
     }
     Ok(reply)
@@ -258,7 +259,7 @@ fn lift(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
     let mut trust = Trust::load(request)?;
     trust.denied_names = trust.denied_names.saturating_sub(1);
-    let kept_ms = trust.identity_life_ms().max(LIFTED_MS_MIN);
+    let kept_ms = trust.denial_ms(request.context.now).max(LIFTED_MS_MIN);
     append(
         request,
         &mut trust,

@@ -21,7 +21,7 @@ mod tests;
 use tenure_core::{request_error::RequestError, types::ClusterVersion};
 
 use crate::{
-    backend::{Availability, Backend, Endpoint, Migration, MountKind, Reply},
+    backend::{Adapter, Availability, Backend, Endpoint, Migration, MountKind, Reply},
     join::joined,
     request::Request,
     resource::{Configuration, Resource},
@@ -33,7 +33,7 @@ pub static BACKEND: Backend = Backend::new(
     "spiffe",
     MountKind::Secrets,
     Availability::AllNamespaces,
-    Migration::Resources,
+    Migration::Adapted(Adapter::Spiffe),
     "Issues SPIFFE identities to services, as X.509 certificates and JWTs, and denies them.",
     joined!(
         Endpoint,
@@ -71,10 +71,19 @@ fn maintain(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     denial::delete_expired(request)
 }
 
-/// Keeps the live authorities, denials and sequence. A deleted mount has only the snapshot's.
+/// Keeps the live authorities, denials and sequence. Those of a deleted mount are unknown, so it
+/// returns without authorities, and [`maintain`] generates new ones.
 fn restore(mount: &mut MountRestore<'_, '_>) -> Result<(), RequestError> {
     if mount.is_deleted {
-        return Ok(());
+        return mount.for_each_change::<trust::Trust>(None, |mount, mut change| {
+            let Some(mut trust) = change.saved.take() else {
+                return Ok(());
+            };
+            trust.x509.clear();
+            trust.jwt.clear();
+            trust.advance(&mount.live);
+            mount.replace(&change, &trust)
+        });
     }
 
     // The authorities belong to the configured trust domain.

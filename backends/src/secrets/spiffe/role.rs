@@ -143,6 +143,13 @@ impl Role {
                 ));
             }
         };
+        if self
+            .claims(&Identity::default(), SAMPLE_TIME + 1)?
+            .get("sub")
+            != Some(&json!(self.subject))
+        {
+            return Err(bad_template("sub cannot depend on the time"));
+        }
         if Value::Object(claims).to_string().contains("{{") {
             return Err(bad_template(
                 "outside sub, a parameter must be a whole JSON value, without quotes around it",

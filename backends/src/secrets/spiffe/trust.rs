@@ -1,6 +1,6 @@
 //! The one record that holds a mount's authorities and its sequence, and the watch on it.
 
-use tenure_core::{request_error::RequestError, state::SecretOperation};
+use tenure_core::{request_error::RequestError, state::SecretOperation, types::UnixMillis};
 
 use super::authority::Authority;
 use crate::{
@@ -58,6 +58,14 @@ impl Trust {
         self.longest_ttl
             .saturating_mul(1_000)
             .saturating_add(MARGIN_MS)
+    }
+
+    /// Returns how long an identity that exists at `now` may still be accepted.
+    pub fn denial_ms(&self, now: UnixMillis) -> u64 {
+        let authorities = self.x509.iter().chain(&self.jwt);
+        let remaining_ms = authorities.map(|one| one.remaining_ms(now)).max();
+        self.identity_life_ms()
+            .min(remaining_ms.unwrap_or(0) + MARGIN_MS)
     }
 
     /// Raises the sequence and returns it. It follows the clock, so that a number is not used again

@@ -50,7 +50,8 @@ fn denial_of_a_name_that_no_role_mints_warns() {
 
     assert_eq!(warnings(ORDERS), [""; 0]);
     assert!(
-        warnings("spiffe/denied/example.org/service/orders")[0].starts_with("no role can mint")
+        warnings("spiffe/denied/example.org/service/orders")[0]
+            .starts_with("this SPIFFE ID may belong to no service")
     );
     assert!(
         fixture
@@ -203,12 +204,31 @@ fn restore_keeps_the_live_authorities_denials_and_sequence() {
 }
 
 #[test]
-fn restore_returns_the_authorities_of_a_deleted_mount() {
+fn deleted_mount_returns_from_a_restore_with_new_authorities() {
     let mut fixture = Fixture::new();
-    let saved = fixture.trust();
+    let orders = fixture.log_in("orders");
+    let earlier = fixture.x509(&orders);
     let snapshot = fixture.cluster.store.clone();
 
     fixture.cluster.delete_mount("spiffe");
     fixture.cluster.restore(&snapshot);
-    assert_eq!(fixture.trust(), saved);
+    assert_eq!(fixture.trust()["x509_authorities"], json!([]));
+
+    fixture.wait(60);
+    let (later, trust) = (fixture.x509(&orders), fixture.trust());
+    assert!(!fixture.is_trusted(&earlier, &trust) && fixture.is_trusted(&later, &trust));
+}
+
+#[test]
+fn denial_of_an_entity_does_not_outlast_the_authorities() {
+    let mut fixture = Fixture::new();
+    fixture.write("spiffe/role/app", json!({"x509_ttl": "87600h"}));
+    let orders = fixture.log_in("orders");
+    let expiration = fixture.x509(&orders)["expiration"].as_u64().unwrap();
+
+    fixture
+        .cluster
+        .delete("identity/entity/name/orders")
+        .unwrap();
+    assert_eq!(fixture.trust()["denials"][0]["expires"], expiration + 300);
 }

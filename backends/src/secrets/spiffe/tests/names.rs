@@ -50,6 +50,7 @@ fn malformed_templates_are_rejected() {
             "could get one DNS name",
         ),
         (json!({}), "must have a sub"),
+        (role("/{{time.now}}", &[]), "cannot depend on the time"),
         (
             json!({"template": r#"{"sub": {{identity.entity.name}}}"#}),
             "must have a sub in quotes",

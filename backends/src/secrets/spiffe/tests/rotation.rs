@@ -99,6 +99,23 @@ fn identity_never_outlives_its_ca_and_an_expired_ca_is_replaced() {
 }
 
 #[test]
+fn successor_signs_before_its_predecessor_expires() {
+    let mut fixture = Fixture::new();
+    let orders = fixture.log_in("orders");
+
+    // The periodic task has not run, as in a stopped cluster.
+    fixture.cluster.advance_seconds(47 * HOUR);
+    fixture.wait(0);
+    fixture.wait(HOUR - 60);
+
+    let token = fixture.jwt(&orders);
+    assert_eq!(
+        fixture.verify(&token).unwrap()["exp"],
+        fixture.cluster.now.as_seconds() + 300
+    );
+}
+
+#[test]
 fn manual_rotations_are_limited() {
     let mut fixture = Fixture::new();
     fixture.write("spiffe/config", json!({"bundle_refresh_hint": 1}));
