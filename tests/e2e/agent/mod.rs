@@ -10,6 +10,7 @@ mod mfa;
 mod page;
 mod recovery;
 mod renewal;
+mod spiffe;
 mod template;
 mod tutorial;
 mod watch;
