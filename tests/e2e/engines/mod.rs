@@ -9,5 +9,6 @@ pub mod kv_watch;
 mod mounts;
 mod pki;
 mod pki_revocation;
+mod spiffe;
 mod totp;
 mod transit;

@@ -51,6 +51,34 @@ fn a_template_and_a_path_that_depend_on_an_alias_id_are_reported() {
 }
 
 #[test]
+fn spiffe_roles_get_the_new_accessors_and_denials_are_copied() {
+    let source = DevServer::start();
+    let target = DevServer::start();
+    source.run(
+        r#"tenure auth enable userpass
+        name="{{identity.entity.aliases.$(tenure read -field=accessor sys/auth/userpass).name}}"
+        tenure secrets enable spiffe
+        tenure write spiffe/config trust_domain=example.org
+        tenure write spiffe/role/app template="{\"sub\": \"/app/$name\"}" dns_names="$name.svc"
+        tenure write -f spiffe/denied/app/orders"#,
+    );
+
+    let migrate = format!(
+        "VAULT_TOKEN={ROOT_TOKEN} VAULT_ADDR={} tenure migrate",
+        source.address
+    );
+    for command in [format!("{migrate} -dry-run"), migrate.clone(), migrate] {
+        let report = target.run(&command);
+        assert!(report.contains("Tenure has its own"), "{report}");
+    }
+
+    let accessor = target.run("tenure read -field=accessor sys/auth/userpass");
+    let role = target.run("tenure read spiffe/role/app");
+    assert_eq!(role.matches(accessor.trim()).count(), 2, "{role}");
+    target.run("tenure read spiffe/denied/app/orders");
+}
+
+#[test]
 fn access_that_cannot_be_compared_fails_the_run() {
     let source = DevServer::start();
     let target = DevServer::start();

@@ -15,6 +15,7 @@ mod review;
 mod review_namespaces;
 mod scale;
 mod secrets;
+mod spiffe;
 mod static_roles;
 mod usage;
 

@@ -11,7 +11,7 @@ const VALUE: &str = "other";
 const LEASE_ID: &str = "a/2lhnfM1tfFDMEutaKuMBSUBK";
 
 /// The mount path of each backend in the table, with its kind, type and version.
-const MOUNTS: [(&str, MountKind, &str, Option<u32>); 15] = [
+const MOUNTS: [(&str, MountKind, &str, Option<u32>); 16] = [
     ("auth/approle/", MountKind::Auth, "approle", None),
     ("auth/aws/", MountKind::Auth, "aws", None),
     ("auth/github/", MountKind::Auth, "github", None),
