@@ -28,3 +28,8 @@ template {
   exec { command = ["reload", "app"], timeout = "5s" }
   wait { min = "2s", max = "10s" }
 }
+
+spiffe {
+  role      = "service"
+  directory = "/run/spiffe"
+}

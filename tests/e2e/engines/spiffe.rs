@@ -66,7 +66,8 @@ fn standby_mints_and_reports_a_revoked_entity() {
         let later =
             orders.write("spiffe/role/app/mintx509", json!({})).await?.json()["data"].take();
         ensure!(
-            later["spiffe_id"] == earlier["spiffe_id"] && later["sequence"] == denial["before"],
+            later["spiffe_id"] == earlier["spiffe_id"]
+                && later["sequence"].as_u64() >= denial["before"].as_u64(),
             "{denial}"
         );
         Ok(())

@@ -19,7 +19,7 @@ fn roles_are_planned_and_reviewed_and_denials_are_never_pruned() {
     server.apply("", CONFIG);
     server.run("tenure write -f spiffe/denied/orders");
 
-    assert_contains(&server.plan("-prune", CONFIG), &["No changes"]);
+    assert_contains(&server.run("tenure plan -prune config"), &["No changes"]);
     assert_contains(&server.export(), &["accessor(approle).metadata.role_name"]);
     assert_contains(
         &server.run("tenure access who spiffe/role/service/mintx509"),
