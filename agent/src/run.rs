@@ -167,7 +167,7 @@ async fn run_logged(
         .clone()
         .filter(|spiffe| !once || spiffe.directory.is_some())
     {
-        let task = spiffe::start(spiffe, sessions.clone(), proxy.relogin(), metrics, once).await?;
+        let task = spiffe::start(spiffe, sessions.clone(), proxy.relogin(), once).await?;
         tasks
             .writing
             .spawn(run_until_stopped(tasks.stop.clone(), task));

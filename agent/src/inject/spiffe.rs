@@ -40,9 +40,11 @@ pub(super) fn add_variable(container: &mut Value) {
 
 /// Adds the pod's containers to the agent's group, which may use the socket and read the key.
 pub(super) fn join_agent_group(pod: &mut Value, annotations: &Annotations<'_>) {
+    if !annotations.flag(&table::SET_SECURITY_CONTEXT) {
+        return;
+    }
     let context = &mut pod["spec"]["securityContext"];
-    if annotations.flag(&table::SET_SECURITY_CONTEXT) && (context.is_object() || context.is_null())
-    {
+    if context.is_object() || context.is_null() {
         let group = Value::from(annotations.count(&table::RUN_AS_GROUP));
         let mut groups = context["supplementalGroups"]
             .as_array()

@@ -1,8 +1,10 @@
 //! Masks the `:authority` of HTTP/2 requests. On a Unix socket, gRPC's Java, Python and C++ clients
 //! send the socket's path in it, and `h2` resets a stream whose authority is not a host name.
 //!
-//! The value is overwritten in place with as many letters as it has bytes. Its entry in the server's
-//! HPACK table is then no larger than in the client's, so every index stays valid.
+//! The value is overwritten in place with as many letters as it has bytes. Encoders use Huffman
+//! coding only to shorten a value, so its entry in the server's HPACK table is no larger than in the
+//! client's, and every index stays valid. Pseudo-headers come first in a request, so CONTINUATION
+//! frames are left unchanged.
 
 use std::io;
 

@@ -39,7 +39,7 @@ impl Files {
             let has_identity = state.svid.is_some();
             let written = tokio::task::spawn_blocking(move || files.write(&state)).await;
             let wait = match written.map_err(io::Error::other).flatten() {
-                Ok(_) if once && has_identity => return,
+                Ok(Some(_)) if once && has_identity => return,
                 Ok(leaf) => {
                     backoff.reset();
                     leaf.map(|leaf| leaf.remaining())

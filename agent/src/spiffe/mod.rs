@@ -27,7 +27,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
-use tenure_edge::telemetry::Metrics;
 use tokio::sync::{Mutex, Semaphore, watch};
 
 use self::api::WorkloadApi;
@@ -48,7 +47,6 @@ pub(crate) async fn start(
     config: SpiffeConfig,
     mut sessions: Sessions,
     relogin: Relogin,
-    metrics: &Metrics,
     once: bool,
 ) -> Result<impl Future<Output = Result<(), RunError>> + use<>, RunError> {
     let files = config.directory.as_deref();
@@ -70,11 +68,7 @@ pub(crate) async fn start(
         relogin,
         state: watch::Sender::default(),
         reading: Mutex::default(),
-        expiry: Default::default(),
     });
-    let help = "Expiry time of the X.509 identity, or 0 if the agent has none";
-    let name = "agent_spiffe_expiry_timestamp_seconds";
-    metrics.register(|registry| registry.register(name, help, source.expiry.clone()));
 
     Ok(async move {
         let api = WorkloadApi {

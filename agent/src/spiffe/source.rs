@@ -5,7 +5,6 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Value, json};
 use tenure_client::{Client, Code, INVALID_TOKEN, proto};
 use tokio::sync::{Mutex, watch};
@@ -35,6 +34,12 @@ pub(super) fn unusable(problem: impl ToString) -> SourceError {
     SourceError::Response(problem.to_string())
 }
 
+/// Returns whether the cluster denied a call with a valid token. A proxy's denial has no reason.
+fn is_policy_denial(error: &tenure_client::Error) -> bool {
+    error.code() == Code::PermissionDenied
+        && error.reason().is_some_and(|reason| reason != INVALID_TOKEN)
+}
+
 pub(super) struct Source {
     pub config: SpiffeConfig,
     pub sessions: Sessions,
@@ -42,8 +47,6 @@ pub(super) struct Source {
     pub state: watch::Sender<State>,
     /// Held during a read of the list, so that an older list never replaces a newer one.
     pub reading: Mutex<()>,
-    /// The identity's expiry time in Unix seconds, or 0.
-    pub expiry: Gauge,
 }
 
 impl Source {
@@ -83,8 +86,6 @@ impl Source {
             let State {
                 svid, is_denied, ..
             } = states.borrow_and_update().clone();
-            let expires = svid.as_ref().map_or(0, |svid| svid.leaf.expires.as_secs());
-            self.expiry.set(expires.cast_signed());
             tokio::select! {
                 () = until(svid.map(|svid| Instant::now() + svid.leaf.remaining())) => self.update(|_| {}),
                 () = self.locked_out(), if !is_denied => self.update(|state| state.is_denied = true),
@@ -120,20 +121,19 @@ impl Source {
             return;
         };
 
-        let has_no_access = matches!(error.code(), Code::Unauthenticated | Code::PermissionDenied);
-        if error.reason() == Some("IDENTITY_DENIED") || has_no_access && self.relogin.is_rejected()
+        // The borrow keeps a new session from being published in between.
+        let current = self.sessions.borrow();
+        let is_token_invalid = error.reason() == Some(INVALID_TOKEN)
+            && current.iter().any(|now| now.has_same_token(session));
+        if is_token_invalid {
+            self.relogin.begin();
+        }
+        drop(current);
+
+        if error.reason() == Some("IDENTITY_DENIED")
+            || is_token_invalid && self.relogin.is_rejected()
         {
             self.update(|state| state.is_denied = true);
-        }
-        // The borrow keeps a new session from being published in between.
-        if error.reason() == Some(INVALID_TOKEN)
-            && self
-                .sessions
-                .borrow()
-                .as_ref()
-                .is_some_and(|now| now.has_same_token(session))
-        {
-            self.relogin.begin();
         }
     }
 
@@ -163,7 +163,10 @@ impl Source {
         });
         loop {
             let message = watch.next().await?;
-            if message.state_complete || !message.events.is_empty() {
+            // An event's version is its sequence, so one read covers a burst of changes.
+            let known = 1..=self.state.borrow().sequence().unwrap_or(0);
+            let mut versions = message.events.iter().map(|event| event.version);
+            if message.state_complete || versions.any(|version| !known.contains(&version)) {
                 self.read_trust(client, message.state_complete).await?;
             }
             if !message.state_complete {
@@ -182,7 +185,11 @@ impl Source {
         let mut has_more = true;
         while has_more {
             let parameters = json!({ "since": trust.sequence }).to_string();
-            let response = client.read(&path, parameters.as_bytes()).await?;
+            let response = client.read(&path, parameters.as_bytes()).await;
+            if response.as_ref().is_err_and(is_policy_denial) {
+                self.update(State::lose_trust);
+            }
+            let response = response?;
             let page: Page = serde_json::from_slice(&response.data).map_err(unusable)?;
             has_more = page.has_more;
             trust.apply(page).map_err(unusable)?;
@@ -214,8 +221,8 @@ impl Source {
                 }
                 Err(error) => {
                     self.report(session, "mint an X.509 identity", &error);
-                    // A change of the list may have lifted a denial.
-                    let changed = states.wait_for(|state| state.sequence() != sequence);
+                    let changed = states
+                        .wait_for(|state| state.sequence() != sequence && state.may_be_issued());
                     let _ = timeout(backoff.next_delay(), changed).await;
                 }
             }
@@ -233,10 +240,7 @@ impl Source {
 
         let (id, lifetime) = (leaf.subject.spiffe_id.clone(), leaf.remaining());
         let key = Zeroizing::new(key.serialize_der());
-        self.update(|state| {
-            state.is_denied = false;
-            state.svid = Some(Arc::new(Svid { leaf, key }));
-        });
+        self.update(|state| state.accept(Arc::new(Svid { leaf, key })));
         if self.state.borrow().svid.is_none() {
             return Err(unusable("the new identity was withdrawn at once"));
         }

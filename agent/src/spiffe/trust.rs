@@ -57,8 +57,12 @@ impl Trust {
         if page.has_more && page.sequence <= self.sequence {
             return Err("the next page of denials has no higher sequence".to_owned());
         }
-        let pem = page.x509_authorities.join("\n");
-        let cas = tenure_pem::certificates(pem.as_bytes()).map_err(|error| error.to_string())?;
+        // A restored mount may have no authorities yet, and then the old ones must not stay.
+        let mut cas = Vec::new();
+        for pem in &page.x509_authorities {
+            let parsed = tenure_pem::certificates(pem.as_bytes());
+            cas.extend(parsed.map_err(|error| error.to_string())?);
+        }
 
         self.id = format!("spiffe://{}", page.trust_domain);
         self.sequence = page.sequence;
@@ -76,10 +80,14 @@ impl Trust {
     }
 
     pub fn denies(&self, subject: &Subject) -> bool {
-        [&subject.spiffe_id, &subject.entity_id]
-            .into_iter()
-            .filter_map(|id| self.denials.get(id))
-            .any(|denial| denial.before.is_none_or(|before| subject.sequence < before))
+        self.denies_id(&subject.spiffe_id, subject.sequence)
+            || self.denies_id(&subject.entity_id, subject.sequence)
+    }
+
+    /// Returns whether the entry for `id` denies an identity that was issued at `sequence`.
+    pub fn denies_id(&self, id: &str, sequence: u64) -> bool {
+        let denial = self.denials.get(id);
+        denial.is_some_and(|denial| denial.before.is_none_or(|before| sequence < before))
     }
 
     pub fn has_issuer(&self, key_id: &[u8]) -> bool {

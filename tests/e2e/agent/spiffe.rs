@@ -126,6 +126,32 @@ fn a_denial_withdraws_the_identity_until_it_is_lifted() {
 
 #[test]
 #[ignore = "system: real time"]
+fn an_agent_that_may_not_read_the_list_has_no_identity() {
+    run(async |scenario| {
+        let (cluster, dir) = (single_node(scenario).await?, scenario.dir());
+        let mut http = setup(&cluster, dir, "ES256", "1h").await?;
+        let agent = Agent::start(scenario, &cluster, "agent", &format!("{APPROLE}{STANZA}"))?;
+        let file = dir.join("identity.pem");
+        wait_for_new_content(&file, "").await?;
+        let mut api = connect(dir).await?;
+        let jwt = fetch_jwt(&mut api, "stock").await.map_err(|code| code.to_string())?;
+
+        let only_mint = POLICY.replace("read", "deny");
+        http.write("sys/policies/acl/app", json!({"policy": only_mint})).await?;
+        wait_for_deletion(&file).await?;
+        agent.wait_for_log("failed to mint an X.509 identity", 2).await?;
+        ensure!(!file.exists(), "a mint restored the identity");
+        ensure!(validate(&mut api, &jwt).await == Err(Code::PermissionDenied), "validated");
+
+        http.write("sys/policies/acl/app", json!({"policy": POLICY})).await?;
+        wait_for_new_content(&file, "").await?;
+        ensure!(validate(&mut api, &jwt).await.as_deref() == Ok(ID), "wrong ID");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "system: real time"]
 fn a_compromised_ca_is_replaced_at_once() {
     run(async |scenario| {
         let (cluster, dir) = (single_node(scenario).await?, scenario.dir());

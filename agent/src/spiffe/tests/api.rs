@@ -40,7 +40,6 @@ async fn serve(state: State) -> Server {
         relogin: Default::default(),
         state: state.clone(),
         reading: Default::default(),
-        expiry: Default::default(),
     };
     let api = WorkloadApi {
         source: Arc::new(source),

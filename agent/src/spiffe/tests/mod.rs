@@ -67,7 +67,7 @@ impl Ca {
         let mut state = State {
             trust: Some(Arc::new(self.trust(denials))),
             svid,
-            is_denied: false,
+            ..State::default()
         };
         state.withdraw_if_rejected();
         state
@@ -100,6 +100,50 @@ fn expiry_and_a_removed_ca_withdraw_an_identity_without_denying_it() {
     for svid in [ca.issue(2001), Ca::new().issue(2999)] {
         let state = ca.state(Some(svid), json!([]));
         assert!(state.svid.is_none() && !state.is_denied);
+    }
+}
+
+#[test]
+fn a_list_without_authorities_replaces_the_old_ones() {
+    let ca = Ca::new();
+    let mut trust = ca.trust(json!([]));
+    let mut page = ca.page(9, json!([]));
+    page["x509_authorities"] = json!([]);
+    apply(&mut trust, page).unwrap();
+    assert!(trust.x509_authorities.is_empty());
+    assert!(!trust.has_issuer(&ca.issue(2999).leaf.issuer_key_id));
+}
+
+#[test]
+fn a_mint_restores_the_identity_only_with_a_list() {
+    let ca = Ca::new();
+    let mut state = ca.state(Some(ca.issue(2999)), json!([]));
+    state.lose_trust();
+
+    for trust in [None, Some(Arc::new(ca.trust(json!([]))))] {
+        state.trust = trust;
+        state.accept(ca.issue(2999));
+        state.withdraw_if_rejected();
+        assert_eq!(state.svid.is_some(), state.trust.is_some());
+        assert_eq!(state.is_denied, state.trust.is_none());
+    }
+}
+
+#[test]
+fn a_denied_agent_mints_early_only_when_its_own_denial_is_lifted() {
+    let ca = Ca::new();
+    for (last_id, denials, expected) in [
+        (Some(ID), json!([{"id": ID}]), false),
+        (Some(ID), json!([{"id": ID, "before": SEQUENCE}]), true),
+        (Some(ID), json!([{"id": "another"}]), true),
+        (None, json!([{"id": "another"}]), false),
+    ] {
+        let state = State {
+            is_denied: true,
+            last_id: last_id.map(str::to_owned),
+            ..ca.state(None, denials.clone())
+        };
+        assert_eq!(state.may_be_issued(), expected, "{last_id:?} {denials}");
     }
 }
 
