@@ -56,6 +56,12 @@ impl SpiffeConfig {
         if socket.is_none() && directory.is_none() {
             return Err(section.error("socket", "is required unless directory is set"));
         }
+        if socket
+            .as_ref()
+            .is_some_and(|path| path.starts_with("unix:"))
+        {
+            return Err(section.error("socket", "must be a path, without unix://"));
+        }
         section.finish(warnings)?;
 
         let mount = mount.as_deref().unwrap_or(DEFAULT_MOUNT).trim_matches('/');

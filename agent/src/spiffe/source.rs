@@ -34,9 +34,9 @@ pub(super) fn unusable(problem: impl ToString) -> SourceError {
     SourceError::Response(problem.to_string())
 }
 
-/// Returns whether the cluster denied a call with a valid token. A proxy's denial has no reason.
-fn is_policy_denial(error: &tenure_client::Error) -> bool {
-    error.code() == Code::PermissionDenied
+/// Returns whether a policy denies a call, or its mount is gone. A proxy's error has no reason.
+fn is_lost_access(error: &tenure_client::Error) -> bool {
+    matches!(error.code(), Code::PermissionDenied | Code::NotFound)
         && error.reason().is_some_and(|reason| reason != INVALID_TOKEN)
 }
 
@@ -186,7 +186,7 @@ impl Source {
         while has_more {
             let parameters = json!({ "since": trust.sequence }).to_string();
             let response = client.read(&path, parameters.as_bytes()).await;
-            if response.as_ref().is_err_and(is_policy_denial) {
+            if response.as_ref().is_err_and(is_lost_access) {
                 self.update(State::lose_trust);
             }
             let response = response?;

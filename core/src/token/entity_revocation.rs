@@ -35,7 +35,8 @@ const NAMESAKES_IN_ERROR_MAX: usize = 3;
 /// What no revocation by entity ends or can list.
 const ALWAYS_REMAINING: [&str; 2] = [
     "certificates, identity tokens, AppRole secret IDs, wrapped responses, AWS STS credentials \
-     and unrevocable Kubernetes tokens stay valid until they expire or are revoked separately",
+     and unrevocable Kubernetes tokens stay valid until they expire or are revoked separately; \
+     SPIFFE identities are denied, but only by the peers that watch their trust list",
     "orphan tokens cannot be attributed to their creator if they are batch tokens, or lost their \
      parent through revoke-orphan",
 ];

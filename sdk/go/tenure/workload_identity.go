@@ -50,8 +50,8 @@ type workload struct {
 // watches the mount's CAs and denials, and rejects a peer that is denied or whose CA was removed.
 // If that happens to its own identity, it drops the key, closes the gRPC connections that used it,
 // and mints again until that succeeds. It does the same if it can no longer learn of denials: a policy
-// denies the read of the list, or the session has no valid token and its login is rejected. During an
-// outage, it keeps the last list, and the last certificate until that expires.
+// denies the read of the list, the mount is gone, or the session has no valid token and its login is
+// rejected. During an outage, it keeps the last list, and the last certificate until that expires.
 func (s *Session) WorkloadIdentity(ctx context.Context, role string, options ...WorkloadOption) (*TLSSource, error) {
 	w := &workload{session: s, role: role, listWanted: make(chan struct{}, 1), mintWanted: make(chan struct{}, 1)}
 	for _, option := range options {
@@ -210,8 +210,8 @@ func (w *workload) readList(ctx context.Context) error {
 	if err != nil {
 		w.needsFullRead.Store(true)
 		w.withdrawIfDenied(err)
-		// A proxy's denial has no reason.
-		if errors.Is(err, ErrPermissionDenied) && reasonOf(err) != "" {
+		// A proxy's error has no reason.
+		if (errors.Is(err, ErrPermissionDenied) || errors.Is(err, ErrNotFound)) && reasonOf(err) != "" {
 			w.mu.Lock()
 			w.withdraw(err)
 			w.mu.Unlock()

@@ -253,6 +253,9 @@ func testDeniedTrustList(t *testing.T, d trustDomain) {
 
 	must(d.root.Write(ctx, path, Data{"policy": policy}))
 	eventually(t, "the source recovers", func() bool { return hasKey(orders) })
+
+	must(d.root.Write(ctx, "sys/remount", Data{"from": d.mount, "to": d.mount + "-moved"}))
+	eventually(t, "a moved mount's denials would be missed", func() bool { return !hasKey(orders) })
 }
 
 func testDeniedServer(t *testing.T, d trustDomain) {

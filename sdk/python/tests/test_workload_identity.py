@@ -270,6 +270,14 @@ class WorkloadIdentityTest(unittest.IsolatedAsyncioTestCase):
         self.root.write(path, {"policy": self.policy})
         await until(orders.certificates.current)
 
+    async def test_an_identity_is_dropped_while_the_mount_is_elsewhere(self) -> None:
+        orders, moved = self.source("orders"), f"{self.mount}-moved"
+        self.root.write("sys/remount", {"from": self.mount, "to": moved})
+        await until(lambda: is_dropped(orders))
+
+        self.root.write("sys/remount", {"from": moved, "to": self.mount})
+        await until(orders.certificates.current)
+
     async def test_a_denied_name_is_not_minted_at_each_change(self) -> None:
         self.stack.enter_context(mock.patch("tenure._worker.Retry.failed", postpone_for_an_hour))
         orders = self.source("orders")

@@ -146,7 +146,9 @@ fn an_agent_that_may_not_read_the_list_has_no_identity() {
         http.write("sys/policies/acl/app", json!({"policy": POLICY})).await?;
         wait_for_new_content(&file, "").await?;
         ensure!(validate(&mut api, &jwt).await.as_deref() == Ok(ID), "wrong ID");
-        Ok(())
+
+        http.write("sys/remount", json!({"from": "spiffe", "to": "moved"})).await?;
+        wait_for_deletion(&file).await
     });
 }
 

@@ -28,6 +28,7 @@ fn mistakes_are_reported() {
     let once = format!("{AUTH} exit_after_auth = true");
     for (rest, keys, expected) in [
         (AUTH, r#"socket = "s""#, "role: is required"),
+        (AUTH, r#"role = "a" socket = "unix:///s""#, "must be a path"),
         (AUTH, r#"role = "a""#, "required unless directory is set"),
         (AUTH, r#"role = "a" socket = "s" mode = 1"#, "mode"),
         ("", r#"role = "a" socket = "s""#, "requires auto_auth"),

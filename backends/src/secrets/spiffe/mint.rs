@@ -91,7 +91,10 @@ fn unnamed(problem: String) -> RequestError {
 impl Workload {
     fn admit(request: &Request<'_>) -> Result<Self, RequestError> {
         let config = Config::load(request)?;
-        let role = Role::find(request)?.ok_or_else(|| RequestError::invalid("role not found"))?;
+        let role = Role::find(request)?.ok_or_else(|| {
+            let (mount, name) = (request.mount.path.as_str(), request.segment("name"));
+            RequestError::invalid(format!("role not found: {mount}/role/{name}"))
+        })?;
         let entity = request.require_identity(
             "the token has no entity to name the identity after; log in with an auth method",
         )?;

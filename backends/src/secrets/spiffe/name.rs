@@ -96,11 +96,13 @@ impl<'a> Pattern<'a> {
 
     /// Parses the path of a SPIFFE ID, without variables.
     pub fn literal_path(text: &'a str) -> Result<Self, String> {
-        let pattern = Self::parse(Syntax::Path, text)?;
-        if pattern.variables().next().is_some() {
-            return Err("cannot have variables".to_owned());
+        if !text.split('/').all(|part| Syntax::Path.is_part(part)) {
+            return Err(
+                "must be the path of one SPIFFE ID, such as ns/shop/sa/orders, without wildcards"
+                    .to_owned(),
+            );
         }
-        Ok(pattern)
+        Self::parse(Syntax::Path, text)
     }
 
     pub fn dns_name(text: &'a str) -> Result<Self, String> {

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING
 
-from ._errors import PermissionDeniedError, TenureError, UnavailableError
+from ._errors import NotFoundError, PermissionDeniedError, TenureError, UnavailableError
 from ._lifetime import SESSION_SCHEDULE, Lifetime
 from ._login import Login, LoginWorker
 from ._pki import Certificate
@@ -62,7 +62,10 @@ class ListUpdater(WatchUpdater[Trust]):
     def lost_access(self) -> TenureError | None:
         """Returns why the list can no longer be read, unless the cause is an outage."""
         error = self.error
-        return error if isinstance(error, PermissionDeniedError) else self._rejected_login(error)
+        # A proxy's error has no reason.
+        if isinstance(error, (PermissionDeniedError, NotFoundError)) and error.reason:
+            return error
+        return self._rejected_login(error)
 
     def _on_watch(self, result: KvChanges | TenureError) -> None:
         if isinstance(result, TenureError):

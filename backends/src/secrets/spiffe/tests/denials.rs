@@ -56,7 +56,7 @@ fn denial_of_a_name_that_no_role_mints_warns() {
     assert!(
         fixture
             .refusal("spiffe/denied/spiffe:/a", json!({}))
-            .starts_with("path: part 1 must be")
+            .starts_with("path: must be the path of one")
     );
 }
 
