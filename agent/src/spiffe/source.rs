@@ -231,7 +231,7 @@ impl Source {
 
     /// Publishes an identity with a new key, and returns its lifetime.
     async fn mint_x509(&self, client: &Client) -> Result<Duration, SourceError> {
-        let key = rcgen::KeyPair::generate()?;
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let csr = rcgen::CertificateParams::default().serialize_request(&key)?;
         let data = json!({ "csr": csr.pem()? });
         let pem = self.mint(client, "mintx509", &data, "certificate").await?;

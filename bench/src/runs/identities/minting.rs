@@ -2,7 +2,7 @@
 
 use std::{fmt, rc::Rc};
 
-use rcgen::{CertificateParams, DnType, KeyPair};
+use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P256_SHA256};
 use serde_json::json;
 use tenure_proto::v1::{IssueSvidRequest, credential_service_client::CredentialServiceClient};
 use tenure_tests::{Random, server_cluster::Outcome};
@@ -134,7 +134,8 @@ fn generate_csr(service: &str) -> Result<String, rcgen::Error> {
     let mut params = CertificateParams::default();
     let name = format!("{service}.{DOMAIN}");
     params.distinguished_name.push(DnType::CommonName, name);
-    params.serialize_request(&KeyPair::generate()?)?.pem()
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+    params.serialize_request(&key)?.pem()
 }
 
 struct Service {
