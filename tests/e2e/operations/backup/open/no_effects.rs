@@ -85,7 +85,9 @@ fn take_connections(mock: &TcpListener) -> usize {
 }
 
 async fn mount_every_backend(http: &mut Http) -> TestResult {
-    for kind in ["aws", "database", "kubernetes", "kv", "kv-v2", "pki", "spiffe", "ssh", "totp", "transit"] {
+    for kind in
+        ["aws", "database", "kubernetes", "kv", "kv-v2", "pki", "spiffe", "ssh", "totp", "transit"]
+    {
         write(http, &format!("sys/mounts/{kind}"), json!({"type": kind})).await?;
     }
     for kind in
