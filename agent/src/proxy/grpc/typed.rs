@@ -147,7 +147,9 @@ mod tests {
         for mut request in tenure_proto::typed_requests!(calls) {
             let name = request.uri().path().rsplit('/').next().unwrap().to_owned();
             let plan = plan(&mut request).unwrap();
-            let (is_login, is_issue) = (name.starts_with("Login"), name.starts_with("Issue"));
+            let is_login = name.starts_with("Login");
+            // A SPIFFE identity has no lease, so a cached one would be served after its denial.
+            let is_issue = name.starts_with("Issue") && name != "IssueSvid";
             let is_write = name.ends_with("Secret") && !name.starts_with("Get");
             let issues_token = is_login || name == "ValidateMfa";
             assert_eq!(plan.is_login, is_login, "{name}");
