@@ -60,8 +60,8 @@ class ServerTest(unittest.TestCase):
         code = code.replace('"[::]:8443"', '"127.0.0.1:0"')
         self.assertNotIn("example.com", code)
         # A stall must not exceed the example's time limits either.
-        code = "import support\n" + code.replace(
-            "from_env()", f"from_env().with_timeout({TIMEOUT_S})"
+        code = "import support\n" + re.sub(
+            r"from_env\(.*?\)", rf"\g<0>.with_timeout({TIMEOUT_S})", code
         )
         done = subprocess.run(
             [sys.executable, "-c", code],
