@@ -50,6 +50,11 @@ impl Sealer {
                 continue;
             };
 
+            // An unseal can complete the join during an attempt, which then fails.
+            if self.node.is_initialized() {
+                break;
+            }
+
             let is_rejected = error.code != Code::Unavailable;
             if is_rejected {
                 self.set_join_error(&error.message);
