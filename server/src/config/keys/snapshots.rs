@@ -14,8 +14,8 @@ use crate::config::defaults::{
 pub const SNAPSHOT_AUTO: KeyTable = KeyTable {
     stanza: "snapshot_auto \"name\"",
     about: "A schedule on which the active node \
-         [saves snapshots](../operations/backup-and-restore.md) to a directory or to S3. Configure \
-         the same schedules on all nodes. The `aws_` keys apply only to `aws-s3`.",
+         [saves snapshots](../operations/backup-and-restore.md#schedule-snapshots) to a directory or \
+         to S3. Configure the same schedules on all nodes. The `aws_` keys apply only to `aws-s3`.",
     keys: &[
         key(
             "interval",
