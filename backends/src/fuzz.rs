@@ -15,16 +15,16 @@ use crate::{
             crl_parser::{self, CrlFile},
             ocsp_response::{Query, Status},
         },
-        jws::{PublicKey, UnverifiedToken},
     },
     fields::{Field, FieldKind},
+    jose::jws::{PublicKey, UnverifiedToken},
     kubernetes::selector::Selector,
     mfa::MfaCodes,
     name_template,
     password_policy::Policy,
     secrets::{
         database::plugins::Plugin,
-        pki::{revocation::ocsp::OcspRequest, syntax},
+        pki::{acme, revocation::ocsp::OcspRequest, syntax},
         ssh,
         transit::{backup_format, key::split_prefix},
     },
@@ -153,6 +153,17 @@ pub fn verify_jwt(token: &str, jwks: &[serde_json::Value]) -> Option<serde_json:
     let token = UnverifiedToken::parse(token, &[]).ok()?;
     black_box(token.check_at_hash("access token").ok());
     token.verify_with_jwks(jwks)
+}
+
+/// Parses the body of an ACME request. Returns its signed payload if the key in its header verifies
+/// it. A fuzzer cannot sign, so it reaches the payload's parsers through [`acme_order_names`].
+pub fn verify_acme_request(body: &[u8]) -> Option<serde_json::Value> {
+    acme::fuzz::verify_request(body)
+}
+
+/// Runs every parser of ACME payloads. Returns the names that a new order would have.
+pub fn acme_order_names(payload: &serde_json::Value) -> Option<Vec<String>> {
+    acme::fuzz::order_names(payload)
 }
 
 /// Returns the names of the claims that an identity token's template yields for an entity's name.

@@ -50,7 +50,7 @@ pub use dispatch::{
     watch::{WatchEvent, WatchRequest, WatchTarget, WatchedValue},
 };
 pub use framework::{
-    aws, backend,
+    acme, aws, backend,
     backend::{
         Adapter, AliasName, Backend, Endpoint, EndpointAuth, Login, LoginSupport, Migration,
         MountKind, RawBody, Reply, Verb,

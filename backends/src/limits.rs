@@ -165,6 +165,20 @@ pub const PKI_CERTIFICATE_BYTES_MAX: usize = 128 << 10;
 /// Maximum number of revocations that the CRLs of one import add. They are written in one
 /// transaction.
 pub const PKI_IMPORTED_REVOCATIONS_MAX: usize = 2_000;
+/// Maximum number of ACME accounts of a pki mount.
+pub const ACME_ACCOUNTS_MAX: u64 = 100_000;
+/// Maximum number of contacts of an ACME account.
+pub const ACME_CONTACTS_MAX: usize = 16;
+/// Maximum length of an ACME account's contact.
+pub const ACME_CONTACT_BYTES_MAX: usize = 320;
+/// Maximum number of pending or ready orders of an ACME account.
+pub const ACME_OPEN_ORDERS_MAX: usize = 300;
+/// Maximum number of names in an ACME order.
+pub const ACME_ORDER_NAMES_MAX: usize = 100;
+/// How long an ACME order is kept.
+pub const ACME_ORDER_SECONDS: u64 = 86_400;
+/// Maximum size of an ACME request.
+pub const ACME_REQUEST_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of principals in an SSH certificate. OpenSSH rejects more.
 pub const SSH_PRINCIPALS_MAX: usize = 256;
 /// Maximum size of the rules of a Kubernetes role.

@@ -4,7 +4,11 @@ mod mfa;
 mod namespaces;
 mod restore;
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+};
 
 use prost::bytes::Bytes;
 pub use serde_json::{Value, json};
@@ -27,6 +31,7 @@ use tenure_core::{
 
 use crate::{
     Backend, FailedLogin, FailedLogins, Page, Reply, Target, Verb,
+    acme::{ChallengeCall, ChallengeError, NonceExchange},
     aws::{AwsCall, AwsOutcome},
     database::DatabaseOutcome,
     external_call::{
@@ -152,7 +157,14 @@ pub struct TestCluster {
     pub aws: Box<dyn Fn(&AwsCall) -> AwsOutcome>,
     /// The mock for LDAP calls.
     pub ldap: Box<dyn Fn(&LdapCall) -> LdapOutcome>,
+    /// The mock for the validation of ACME challenges.
+    pub challenges: ChallengeMock,
+    /// The unused ACME nonces.
+    nonces: BTreeSet<String>,
 }
+
+/// A mock of the hosts and DNS servers that ACME challenges reach.
+pub type ChallengeMock = Box<dyn Fn(&ChallengeCall) -> Result<(), ChallengeError>>;
 
 /// A mock HTTPS server. Returns a status and body, or `None` if it is unreachable.
 pub type HttpsMock = Box<dyn Fn(&HttpsRequest) -> Option<(u16, Value)>>;
@@ -190,6 +202,8 @@ impl TestCluster {
             service_account: None,
             aws: Box::new(|_| AwsOutcome::Unreachable("connection refused".to_owned())),
             ldap: Box::new(|_| LdapOutcome::Unreachable),
+            challenges: Box::new(|_| Err(ChallengeError::Dns("no record".to_owned()))),
+            nonces: BTreeSet::new(),
         };
 
         cluster.write_policy("maker", CREATE_TOKEN_POLICY);
@@ -391,6 +405,15 @@ impl TestCluster {
             ExternalCall::Database(_) => ExternalResult::Database(self.database.clone()),
             ExternalCall::Aws(call) => ExternalResult::Aws((self.aws)(call)),
             ExternalCall::Ldap(call) => ExternalResult::Ldap((self.ldap)(call)),
+            ExternalCall::AcmeNonce(spent) => {
+                let next = tenure_core::types::RecordId::issue(&mut self.random).to_string();
+                self.nonces.insert(next.clone());
+                let was_unused = self.nonces.remove(spent);
+                ExternalResult::AcmeNonce(NonceExchange { was_unused, next })
+            }
+            ExternalCall::AcmeChallenge(call) => {
+                ExternalResult::AcmeChallenge((self.challenges)(call))
+            }
             ExternalCall::WriteIntent(intent) => {
                 self.commit(|context, random| {
                     let txn = intent.plan(context, random)?;

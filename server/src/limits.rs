@@ -235,6 +235,26 @@ pub const API_QUERIES_CONCURRENT_MAX: usize = 8;
 /// Maximum total size of the responses to one batch of such queries. A batch stops as soon as it
 /// exceeds the limit of a whole login.
 pub const API_QUERIES_BYTES_MAX: usize = tenure_backends::limits::JWT_DIRECTORY_BYTES_MAX;
+/// Maximum number of ACME challenges that are validated at once. Further ones wait.
+pub const ACME_CHALLENGES_MAX: usize = 64;
+/// The same limit for one mount.
+pub const ACME_MOUNT_CHALLENGES_MAX: usize = 16;
+/// The same limit for one account.
+pub const ACME_ACCOUNT_CHALLENGES_MAX: usize = 4;
+/// Maximum number of ACME challenges that run or wait. It leaves request slots for other writes.
+pub const ACME_CHALLENGES_WAITING_MAX: usize = 512;
+/// Time limit for validating an ACME challenge. Clients wait for 30 seconds or more.
+pub const ACME_CHALLENGE_MS_MAX: u64 = 10_000;
+/// Timeout of one DNS query of a challenge, after which it is sent again.
+pub const ACME_DNS_QUERY_MS_MAX: u64 = 2_000;
+/// Maximum number of addresses of a host that a challenge tries.
+pub const ACME_ADDRESSES_MAX: usize = 16;
+/// Maximum number of redirects that a challenge follows.
+pub const ACME_REDIRECTS_MAX: usize = 10;
+/// Maximum size of a response to a challenge. A proof is short, but a redirect can have a page.
+pub const ACME_RESPONSE_BYTES_MAX: usize = 64 << 10;
+/// The number of latest ACME nonces that are valid. Each takes one bit.
+pub const ACME_NONCES_MAX: u64 = 8 << 20;
 /// Maximum number of connections to one LDAP directory. Further logins and renewals wait.
 pub const LDAP_CONNECTIONS_MAX: usize = 64;
 /// Maximum number of logins and renewals that are using or waiting for one LDAP directory.

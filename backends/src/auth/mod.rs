@@ -4,7 +4,6 @@ pub mod approle;
 pub mod aws;
 pub mod cert;
 pub mod github;
-pub(crate) mod jws;
 pub mod jwt;
 pub mod kubernetes;
 pub mod ldap;

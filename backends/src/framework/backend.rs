@@ -2,24 +2,20 @@
 //! validation, audit visibility, help, reference docs and the gRPC and HTTP APIs are all derived
 //! from the table.
 
-use std::{collections::BTreeMap, mem};
+use std::mem;
 
 pub use tenure_core::mount::MountKind;
 use tenure_core::{
-    lease::LeaseInfo,
     policy::Operation,
     request_error::RequestError,
     token::TokenParams,
-    types::{ClusterVersion, EntityId, Ttl, limits::SECRET_DATA_BYTES_MAX},
+    types::{ClusterVersion, EntityId, limits::SECRET_DATA_BYTES_MAX},
 };
-use zeroize::Zeroizing;
 
-pub use super::support::{Adapter, AliasName, Availability, LoginSupport, Migration};
 use super::{
     errors::{NO_SUCH_PATH, NOT_FOUND, UNSUPPORTED},
     fields::{Field, FieldKind},
     hooks::CredentialHooks,
-    mfa::MfaValidation,
     names::CaseInsensitive,
     pattern::{self, Capture},
     request::{Request, Scope},
@@ -28,6 +24,10 @@ use super::{
     unknown::reject_unknown,
     unsupported::{SNAPSHOT_PARAMETERS, Unsupported, check_unused_fields},
     watch::WatchSupport,
+};
+pub use super::{
+    reply::{RawBody, Reply},
+    support::{Adapter, AliasName, Availability, LoginSupport, Migration},
 };
 
 /// Handles a request to an endpoint.
@@ -433,91 +433,6 @@ pub enum EndpointAuth {
     /// No token. For logins and for public data, such as a CA certificate. A read, a list or a
     /// write can be unauthenticated.
     Unauthenticated,
-}
-
-/// An endpoint's response. Does not implement `Debug` because it may hold secrets.
-#[derive(Default)]
-pub struct Reply {
-    /// A JSON object, or empty if the response has no data.
-    pub data: Zeroizing<Vec<u8>>,
-    /// Whether the requested resource is deleted. If so, `data` holds its remaining metadata.
-    pub deleted: bool,
-    /// A hint for when to read the secret again.
-    pub lease_duration: Option<Ttl>,
-    /// The names in a list response.
-    pub keys: Vec<String>,
-    /// A JSON object with details for each of `keys`, if the list has any.
-    pub key_info: BTreeMap<String, String>,
-    /// The token of the next page. Empty on the last page.
-    pub next_page: String,
-    /// Warnings for the caller.
-    pub warnings: Vec<String>,
-    /// The lease on the returned secret.
-    pub lease: Option<LeaseInfo>,
-    /// The accessor of a credential in `data`, which a wrapped response discloses.
-    pub accessor: String,
-    /// The HTTP status of a partially failed write. `data` describes the failures.
-    pub partial_status: Option<u16>,
-    /// The authenticated user. Unless a second factor is missing, a token is created in the same
-    /// transaction.
-    pub login: Option<Login>,
-    /// The codes with which to complete an earlier login.
-    pub mfa_validation: Option<MfaValidation>,
-    /// The response of a read or write that is not JSON. `data` is then empty.
-    pub raw: Option<RawBody>,
-}
-
-impl Reply {
-    /// Creates a reply with the given JSON data.
-    pub fn json(text: String) -> Self {
-        Self {
-            data: Zeroizing::new(text.into_bytes()),
-            ..Self::default()
-        }
-    }
-
-    /// Creates a successful reply that is not JSON.
-    pub fn raw(content_type: &'static str, body: Vec<u8>) -> Self {
-        Self::raw_with_status(200, content_type, body)
-    }
-
-    /// Like [`Self::raw`], with another HTTP status.
-    pub fn raw_with_status(http_status: u16, content_type: &'static str, body: Vec<u8>) -> Self {
-        Self {
-            raw: Some(RawBody {
-                content_type,
-                body,
-                http_status,
-                max_age_seconds: 0,
-            }),
-            ..Self::default()
-        }
-    }
-
-    /// Like [`Self::raw`], for public content that clients and proxies may cache.
-    pub fn cacheable(content_type: &'static str, body: Vec<u8>, max_age_seconds: u32) -> Self {
-        Self {
-            raw: Some(RawBody {
-                content_type,
-                body,
-                http_status: 200,
-                max_age_seconds,
-            }),
-            ..Self::default()
-        }
-    }
-}
-
-/// A response that is not JSON. Over HTTP, it is the whole body, so it cannot carry warnings.
-pub struct RawBody {
-    /// The media type.
-    pub content_type: &'static str,
-    /// The content.
-    pub body: Vec<u8>,
-    /// The HTTP status.
-    pub http_status: u16,
-    /// How long the content may be cached, in seconds. If 0, it must not be stored.
-    pub max_age_seconds: u32,
 }
 
 /// A successful login.

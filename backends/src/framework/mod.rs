@@ -1,6 +1,7 @@
 //! The types and helpers that backends are written with. Nothing here imports a backend or the
 //! registry. The crate root re-exports these modules.
 
+pub mod acme;
 pub mod aws;
 pub(crate) mod aws_unsupported;
 pub mod backend;
@@ -37,6 +38,7 @@ pub(crate) mod patch;
 pub(crate) mod pattern;
 pub mod postgres_url;
 pub(crate) mod records;
+mod reply;
 pub(crate) mod request;
 mod request_fields;
 pub mod resource;

@@ -9,8 +9,10 @@ use tenure_core::{
 };
 
 use super::{
+    external_call::ExternalCalls,
     records::{Record, decode},
-    request::Scope,
+    request::{Request, Scope},
+    values::Body,
 };
 
 /// Corrects one mount of the snapshot. Writes to backend records are paused meanwhile.
@@ -35,17 +37,22 @@ pub(crate) struct RecordChange<R> {
     live_row: Option<Row<BackendRows>>,
 }
 
-impl MountRestore<'_, '_> {
+impl<'a> MountRestore<'a, '_> {
+    /// Returns both states, in the mount's namespace.
+    pub fn states(&self) -> States<'a> {
+        States {
+            snapshot: self.snapshot.context,
+            live: self.live.context,
+        }
+    }
+
     /// Calls `visit` for each changed record of a group, or else of all groups.
     pub fn for_each_change<R: Record>(
         &mut self,
         group: Option<&str>,
         mut visit: impl FnMut(&mut Self, RecordChange<R>) -> Result<(), RequestError>,
     ) -> Result<(), RequestError> {
-        let states = States {
-            snapshot: self.snapshot.context,
-            live: self.live.context,
-        };
+        let states = self.states();
         let record =
             |row: &Option<Row<BackendRows>>| row.as_ref().map(|row| decode(&row.value)).transpose();
 
@@ -112,6 +119,19 @@ impl MountRestore<'_, '_> {
     pub fn delete<R>(&mut self, change: &RecordChange<R>) -> Result<(), RequestError> {
         let mut txn = Txn::default();
         txn.delete::<BackendRows>(&change.key);
+        self.out.write(txn)
+    }
+
+    /// Writes the records that `plan` writes to the snapshot. It does not see earlier corrections.
+    pub fn write(
+        &mut self,
+        plan: impl FnOnce(&mut Request<'_>) -> Result<(), RequestError>,
+    ) -> Result<(), RequestError> {
+        let (body, calls) = (Body::read(&[])?, ExternalCalls::default());
+        let mut request = Request::new(self.snapshot, &body, self.out.random, &calls);
+        plan(&mut request)?;
+
+        let txn = request.txn;
         self.out.write(txn)
     }
 

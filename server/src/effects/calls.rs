@@ -7,12 +7,16 @@ use tenure_backends::{
     external_call::{Computation, ExternalCall, ExternalResult, HttpMode, KeyComputation, Output},
     secrets::pki::key_pool_capacity,
 };
-use tokio::{task::spawn_blocking, time::Instant};
+use tenure_edge::listen::Applied;
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, timeout_at},
+};
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
 use super::{
-    api_queries, credentials::commit, google_identity, https, kubernetes, kubernetes_api,
+    acme, api_queries, credentials::commit, google_identity, https, kubernetes, kubernetes_api,
     registry::Drivers, service_account,
 };
 use crate::{error::Error, state::State};
@@ -80,6 +84,11 @@ pub async fn execute(
         ExternalCall::Ldap(call) => {
             let never = CancellationToken::new();
             ExternalResult::Ldap(drivers.call_ldap(call, deadline, &never).await)
+        }
+        ExternalCall::AcmeNonce(nonce) => ExternalResult::AcmeNonce(drivers.nonces.exchange(nonce)),
+        ExternalCall::AcmeChallenge(call) => {
+            let validation = timeout_at(deadline, Box::pin(acme::validate(call))).await;
+            ExternalResult::AcmeChallenge(validation.map_err(|_| Error::deadline(Applied::No))?)
         }
         ExternalCall::WriteIntent(intent) => {
             commit(state, &|context, random| Ok(intent.plan(context, random)?)).await?;

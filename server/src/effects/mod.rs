@@ -1,5 +1,6 @@
 //! Executes calls to external systems. Backends only describe these calls.
 
+mod acme;
 mod api_queries;
 mod aws;
 pub mod calls;

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    acme::Nonces,
     aws::AwsDriver,
     cloud_driver::CloudDriver,
     documents::DocumentCache,
@@ -34,6 +35,8 @@ pub struct Drivers {
     ldap: LdapDriver,
     /// The cache of documents that backends fetch.
     pub(super) documents: DocumentCache,
+    /// The nonces of ACME requests.
+    pub(super) nonces: Nonces,
 }
 
 impl Default for Drivers {
@@ -44,6 +47,7 @@ impl Default for Drivers {
             aws: AwsDriver::default(),
             ldap: LdapDriver::default(),
             documents: DocumentCache::default(),
+            nonces: Nonces::default(),
         }
     }
 }

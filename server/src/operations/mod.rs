@@ -108,7 +108,7 @@ mod quota;
 mod recovery_unseal;
 mod refused;
 mod seal;
-mod secrets;
+pub(crate) mod secrets;
 mod state_check;
 mod streams;
 mod token;

@@ -175,12 +175,18 @@ fn list_unauthenticated(
     Ok(list)
 }
 
-fn raw_body(raw: RawBody) -> v1::RawBody {
+/// Converts a backend's raw response to its message.
+pub(crate) fn raw_body(raw: RawBody) -> v1::RawBody {
     v1::RawBody {
         content_type: raw.content_type.to_owned(),
         body: raw.body,
         http_status: raw.http_status.into(),
         max_age_seconds: raw.max_age_seconds,
+        replay_nonce: raw.replay_nonce,
+        location: raw.location,
+        links: raw.links,
+        retry_after_seconds: raw.retry_after_seconds,
+        summary: raw.summary,
     }
 }
 

@@ -177,7 +177,8 @@ impl Pipeline {
             .and_then(|served| self.render_response(call, context, served));
         let parsed = rendered
             .as_ref()
-            .map(|json| AuditedResponse::from_json(json));
+            .zip(served)
+            .map(|(json, served)| AuditedResponse::from_json(json).with_summary(served));
 
         let user = details.login_user.take();
         let outcome = if details.is_forwarded {

@@ -13,8 +13,9 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Context,
     bind_turns::{BindTurn, BindTurns, SharedByKey},
+    call_pool::CallPool,
+    challenge_queue::ChallengeQueue,
     cpu_queues::{self, CpuQueues},
-    directory_pool::DirectoryPool,
 };
 use crate::{
     effects::{
@@ -22,6 +23,7 @@ use crate::{
         credentials::CredentialManager,
     },
     error::Error,
+    limits::{LDAP_CALLS_WAITING_MAX, LDAP_CONNECTIONS_MAX},
     state::State,
 };
 
@@ -29,7 +31,8 @@ use crate::{
 pub struct ExternalWork {
     pub(super) cpu: CpuQueues,
     /// The key is a directory's URLs, so that one that hangs delays only the mounts that use it.
-    directories: SharedByKey<Vec<String>, DirectoryPool>,
+    directories: SharedByKey<Vec<String>, CallPool>,
+    challenges: ChallengeQueue,
     bind_turns: BindTurns,
     /// The failed logins that this node has counted.
     pub(super) failed_logins: Arc<FailedLogins>,
@@ -43,6 +46,7 @@ impl ExternalWork {
         Self {
             cpu: CpuQueues::new(),
             directories: SharedByKey::default(),
+            challenges: ChallengeQueue::new(),
             bind_turns: BindTurns::default(),
             failed_logins: Arc::default(),
             credentials,
@@ -100,7 +104,11 @@ impl ExternalWork {
             }
             ExternalCall::Ldap(call) => {
                 let urls = call.server.urls.iter().map(ToString::to_string).collect();
-                let pool = self.directories.get(urls, DirectoryPool::new);
+                let pool = self.directories.get(urls, || {
+                    let rejection =
+                        "too many logins are waiting for the LDAP directory; try again later";
+                    CallPool::new(LDAP_CONNECTIONS_MAX, LDAP_CALLS_WAITING_MAX, rejection)
+                });
                 let slot = pool.enter(results.login.is_authorized(), context)?;
 
                 let turn = BindTurn::held_by(results);
@@ -116,6 +124,13 @@ impl ExternalWork {
                 let connection = pool.connection(&slot, context.deadline).await?;
                 let outcome = self.call_ldap(call.clone(), turn, (pool, slot, connection), context);
                 ExternalResult::Ldap(outcome.await?)
+            }
+            ExternalCall::AcmeChallenge(challenge) => {
+                let turn = self
+                    .challenges
+                    .wait(challenge.mount, &challenge.account, context);
+                let _turn = turn.await?;
+                calls::execute(&call, state, &self.credentials.drivers, context.deadline).await?
             }
             call => {
                 calls::execute(call, state, &self.credentials.drivers, context.deadline).await?

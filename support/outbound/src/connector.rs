@@ -48,6 +48,8 @@ pub(crate) struct Connector {
     pub proxy: Option<Intercept>,
     /// A socket to connect to instead of the URL's host.
     pub unix_socket: Option<PathBuf>,
+    /// The addresses to connect to instead of those that the URL's host resolves to.
+    pub addresses: Option<Vec<IpAddr>>,
     /// `None` means plain HTTP.
     pub tls: Option<Arc<ClientConfig>>,
     /// The name that the certificate must have, if it is not the URL's host.
@@ -91,7 +93,10 @@ impl Connector {
     }
 
     async fn connect_directly(&self, url: &HttpUrl) -> Result<TcpStream, BoxError> {
-        let mut addresses = (self.resolve)(url.host().to_owned()).await?;
+        let mut addresses = match &self.addresses {
+            Some(addresses) => addresses.clone(),
+            None => (self.resolve)(url.host().to_owned()).await?,
+        };
         addresses.retain(|address| self.policy.allows(*address));
         if addresses.is_empty() {
             return Err(BLOCKED.into());

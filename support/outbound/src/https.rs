@@ -6,6 +6,7 @@
 use std::{
     collections::HashMap,
     error::Error,
+    net::IpAddr,
     sync::{Arc, LazyLock, Mutex, PoisonError},
     time::{Duration, Instant},
 };
@@ -146,6 +147,7 @@ impl HttpClient {
             tls: url.is_tls().then(tls).transpose()?.map(Arc::new),
             server_name,
             unix_socket: None,
+            addresses: None,
             ack_timeout: None,
             resolve,
         };
@@ -195,6 +197,7 @@ impl HttpClient {
             policy: EgressPolicy::Unrestricted,
             proxy: None,
             unix_socket: Some(path.into()),
+            addresses: None,
             tls: None,
             server_name: None,
             ack_timeout: None,
@@ -205,6 +208,27 @@ impl HttpClient {
             name: format!("unix://{path}"),
             ..Self::with_connector(url, connector)
         }
+    }
+
+    /// Creates a client that connects directly to one of `addresses`, and accepts any certificate.
+    /// It is for fetching a proof from a server that may have no certificate yet.
+    ///
+    /// # Errors
+    /// TLS cannot be set up.
+    pub fn unverified(url: &HttpUrl, addresses: Vec<IpAddr>) -> Result<Self, String> {
+        let tls = || client_config_builder(ServerVerifier::accepting_any_certificate());
+        let tls = url.is_tls().then(tls).transpose()?;
+        let connector = Connector {
+            policy: EgressPolicy::AllowHttp,
+            proxy: None,
+            unix_socket: None,
+            addresses: Some(addresses),
+            tls: tls.map(|tls| Arc::new(tls.with_no_client_auth())),
+            server_name: None,
+            ack_timeout: None,
+            resolve,
+        };
+        Ok(Self::with_connector(url, connector))
     }
 
     fn with_connector(url: &HttpUrl, connector: Connector) -> Self {

@@ -5,7 +5,7 @@ use serde_json::Value;
 use tenure_core::{request_error::RequestError, token::matches_glob, types::UnixMillis};
 
 use super::role::Role;
-use crate::auth::jws::invalid_token;
+use crate::jose::jws::invalid_token;
 use crate::limits::{JWT_CLOCK_SKEW_SECONDS_DEFAULT, JWT_LEEWAY_SECONDS_DEFAULT};
 
 /// The claims that describe an ID token rather than its user.

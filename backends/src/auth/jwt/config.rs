@@ -10,12 +10,12 @@ use super::{
 };
 use crate::{
     Comparison, Content,
-    auth::jws::{PublicKey, algorithm_names},
     backend::Reply,
     declare::{Declared, record},
     errors::{NOT_CONFIGURED, NOT_FOUND},
     fields::Field,
     https_server::ca_certificates,
+    jose::jws::{PublicKey, algorithm_names},
     limits::{JWT_KEY_SETS_MAX, JWT_KEYS_MAX},
     records::Record,
     request::Request,

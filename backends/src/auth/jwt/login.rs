@@ -16,9 +16,9 @@ use super::{
     role::{ROLE_METADATA_KEY, Role},
 };
 use crate::{
-    auth::jws::invalid_token,
     backend::{Login, Reply},
     fields::{Field, FieldKind},
+    jose::jws::invalid_token,
     limits::JWT_SLOW_GROUPS_MIN,
     request::Request,
 };

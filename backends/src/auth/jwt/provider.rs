@@ -9,10 +9,10 @@ use super::{
     config::{Config, KeySetUrl},
 };
 use crate::{
-    auth::jws::{PublicKey, UnverifiedToken, invalid_token},
     document::{CacheScope, DocumentKind, DocumentOptions},
     errors::{external_rejection, external_unreachable},
     external_call::OutboundCall,
+    jose::jws::{PublicKey, UnverifiedToken, invalid_token},
     limits::JWT_KEYS_MAX,
     request::Request,
 };

@@ -6,7 +6,7 @@ use tenure_core::{
     types::{Ttl, UnixMillis},
 };
 
-use crate::{auth::jws, errors::LOGIN_DENIED, limits::CLOCK_SKEW_SECONDS_MAX};
+use crate::{errors::LOGIN_DENIED, jose::jws, limits::CLOCK_SKEW_SECONDS_MAX};
 
 /// The identity of a Kubernetes service account.
 #[derive(Clone, PartialEq, prost::Message)]

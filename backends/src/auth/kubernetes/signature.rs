@@ -2,7 +2,7 @@
 
 use super::claims::Claims;
 use crate::{
-    auth::jws::{PublicKey, UnverifiedToken},
+    jose::jws::{PublicKey, UnverifiedToken},
     limits::KUBERNETES_KEY_BYTES_MAX,
 };
 

@@ -18,6 +18,7 @@ use zeroize::Zeroizing;
 
 pub use self::http::{Download, HttpError, HttpMode, HttpResponse, HttpResult, OutboundCall};
 use super::{
+    acme::{ChallengeCall, ChallengeError, NonceExchange},
     aws::{AwsCall, AwsOutcome},
     database::{DatabaseCall, DatabaseOutcome},
     errors::UNREACHABLE,
@@ -70,6 +71,10 @@ pub enum ExternalCall {
     Aws(Box<AwsCall>),
     /// An LDAP login or renewal. Runs only on the active node.
     Ldap(Box<LdapCall>),
+    /// Spends an ACME nonce, which may be empty, and obtains a new one. Runs only on the active node.
+    AcmeNonce(String),
+    /// Validates an ACME challenge. Runs only on the active node.
+    AcmeChallenge(Box<ChallengeCall>),
     /// Commits an intent record before the request continues. The record holds the information
     /// needed to clean up if the request is interrupted.
     WriteIntent(IntentRecord),
@@ -81,6 +86,7 @@ impl ExternalCall {
     pub fn is_for_active_node(&self) -> bool {
         match self {
             Self::ApiQueries(_) | Self::GoogleIdentity(..) => true,
+            Self::AcmeNonce(_) | Self::AcmeChallenge(_) => true,
             Self::Database(_) | Self::Aws(_) | Self::Ldap(_) | Self::WriteIntent(_) => true,
             Self::Http(call) => match call.mode {
                 HttpMode::AtMostOnce | HttpMode::Document(_) => true,
@@ -166,6 +172,10 @@ pub enum ExternalResult {
     Aws(AwsOutcome),
     /// The result of an LDAP call.
     Ldap(LdapOutcome),
+    /// Whether the nonce was valid, and the next one.
+    AcmeNonce(NonceExchange),
+    /// Whether the challenge was met.
+    AcmeChallenge(Result<(), ChallengeError>),
     /// The intent record's data, as committed.
     IntentWritten(Secret<Vec<u8>>),
 }

@@ -51,7 +51,7 @@ fn published(cluster: &mut TestCluster) -> Vec<Value> {
 }
 
 fn verifies(token: &Value, keys: &[Value]) -> bool {
-    let token = crate::auth::jws::UnverifiedToken::parse(token.as_str().unwrap(), &[]);
+    let token = crate::jose::jws::UnverifiedToken::parse(token.as_str().unwrap(), &[]);
     token.unwrap().verify_with_jwks(keys).is_some()
 }
 
@@ -173,7 +173,7 @@ fn a_namespace_has_its_own_issuer_and_keys() {
     assert!(!is_active(&mut cluster, &root_token, "api"));
     assert!(!verifies(&token, &root_keys));
 
-    let parsed = crate::auth::jws::UnverifiedToken::parse(token.as_str().unwrap(), &[]).unwrap();
+    let parsed = crate::jose::jws::UnverifiedToken::parse(token.as_str().unwrap(), &[]).unwrap();
     let claims = parsed.verify_with_jwks(&published(&mut cluster)).unwrap();
     assert_eq!(claims["iss"], "https://tenure.test/v1/shop/identity/oidc");
     assert_eq!(claims["namespace"], cluster.namespace.id().to_string());

@@ -11,9 +11,9 @@ use super::{
     template,
 };
 use crate::{
-    auth::jws::UnverifiedToken,
     backend::{Endpoint, Reply, Verb},
     fields::{Field, FieldKind},
+    jose::jws::UnverifiedToken,
     request::Request,
 };
 

@@ -72,6 +72,10 @@ fn details(scope: &Scope<'_>, row: &BackendRecord) -> Result<Value, RequestError
         "not_after": format_time(certificate.not_after),
     });
 
+    if !stored.acme_account.is_empty() {
+        info["acme_account"] = stored.acme_account.as_str().into();
+    }
+
     let number = Serial::parse(&row.name).ok_or(MALFORMED)?;
     if let Some(revocation) = Revocation::load(scope, &number)? {
         info["revocation_time"] = (revocation.revoked_at_ms / 1_000).into();

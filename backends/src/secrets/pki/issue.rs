@@ -1,6 +1,5 @@
 //! Issues leaf certificates: with a new key, for a CSR within a role, or for a CSR as it is.
 
-use der::oid::db::rfc5280;
 use serde_json::json;
 use tenure_core::request_error::RequestError;
 
@@ -10,18 +9,18 @@ use super::{
     extensions::{DEFAULT_KEY_USAGE, ExtensionList, USAGE_FIELDS, Usages},
     issuers::{self, ISSUER_REF},
     keys::{KEY_BITS, KEY_TYPE, key_kind},
+    leaf::Leaf,
     name_rules::NameRules,
     names::{self, Names, OTHER_SANS},
     output::{self, Output},
-    policies,
     private_key::KeyPair,
-    public_key::{KeyKind, PublicKey},
+    public_key::KeyKind,
     revocation,
     role::Role,
     signature_options::{SIGNATURE_FIELDS, SignatureOptions},
-    signer::{Signer, Template, new_serial},
+    signer::{Signer, Template},
     store::{Config, Issuer},
-    validity::{self, Validity},
+    validity::{self, Requested, Validity},
 };
 use crate::{
     backend::{Endpoint, EndpointHandler, Reply, Verb},
@@ -169,18 +168,10 @@ fn load_issuer(scope: &Scope<'_>, role: &Role) -> Result<(Config, Issuer), Reque
     Ok((config, issuer))
 }
 
-/// A leaf certificate that is being issued.
-struct Leaf<'a> {
-    role: &'a Role,
-    signer: Signer<'a>,
-    validity: Validity,
-    warnings: Vec<String>,
-}
-
 fn issue(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = Role::load(request, request.segment("role"))?;
     let (config, issuer) = load_issuer(request, &role)?;
-    let mut leaf = Leaf::new(request, &role, Signer::new(request, &config, &issuer)?)?;
+    let mut leaf = requested_leaf(request, &role, Signer::new(request, &config, &issuer)?)?;
     let names = leaf.allowed_names(request, None)?;
     let key = KeyPair::generate_leaf(request, leaf.key_to_generate(request)?)?;
     let (subject, extensions) = leaf.contents(&names, key.public_key()?)?;
@@ -192,10 +183,10 @@ fn issue(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 fn sign(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = Role::load(request, request.segment("role"))?;
     let (config, issuer) = load_issuer(request, &role)?;
-    let mut leaf = Leaf::new(request, &role, Signer::new(request, &config, &issuer)?)?;
+    let mut leaf = requested_leaf(request, &role, Signer::new(request, &config, &issuer)?)?;
     let der = csr::read(request)?;
     let (csr, key) = csr::verify(&der)?;
-    check_key(&role, key.kind)?;
+    role.check_key(key.kind)?;
     let names = leaf.allowed_names(request, Some(&csr))?;
     let (subject, extensions) = leaf.contents(&names, key)?;
     leaf.warn_if_ca(&csr);
@@ -218,7 +209,7 @@ fn sign_verbatim(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
 
     let (config, issuer) = load_issuer(request, &role)?;
-    let mut leaf = Leaf::new(request, &role, Signer::new(request, &config, &issuer)?)?;
+    let mut leaf = requested_leaf(request, &role, Signer::new(request, &config, &issuer)?)?;
     if !name.is_empty() {
         leaf.warn("sign-verbatim ignores the role's names, keys and usages; sign enforces them");
     }
@@ -243,42 +234,26 @@ fn sign_verbatim(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     leaf.finish(request, "sign-verbatim", template, options, None)
 }
 
-/// Rejects a CSR's key unless it has the role's type and at least its size.
-fn check_key(role: &Role, kind: KeyKind) -> Result<(), RequestError> {
-    let is_large_enough = kind == KeyKind::Ed25519
-        || usize::try_from(role.key_bits).is_ok_and(|bits| kind.bits() >= bits);
-    let problem = match role.key_type.as_str() {
-        "any" => return Ok(()),
-        name if name != kind.name() => format!("the role requires keys of type {name}"),
-        _ if !is_large_enough => {
-            format!("the role requires a key of at least {} bits", role.key_bits)
-        }
-        _ => return Ok(()),
-    };
-    Err(RequestError::argument(CSR.name, problem))
+/// Starts a leaf with the validity in the request's fields.
+fn requested_leaf<'a>(
+    request: &Request<'_>,
+    role: &'a Role,
+    signer: Signer<'a>,
+) -> Result<Leaf<'a>, RequestError> {
+    let mut warnings = Vec::new();
+    let validity = Validity::for_role(&Requested::read(request)?, role, &mut warnings)?;
+    let behavior = &signer.issuer.leaf_not_after_behavior;
+    let validity = signer.limit(validity, behavior, &mut warnings)?;
+    Ok(Leaf {
+        role,
+        signer,
+        validity,
+        warnings,
+    })
 }
 
-impl<'a> Leaf<'a> {
-    fn new(
-        request: &Request<'_>,
-        role: &'a Role,
-        signer: Signer<'a>,
-    ) -> Result<Self, RequestError> {
-        let mut warnings = Vec::new();
-        let validity = Validity::for_role(request, role, &mut warnings)?;
-        let validity = signer.limit(
-            validity,
-            &signer.issuer.leaf_not_after_behavior,
-            &mut warnings,
-        )?;
-        Ok(Self {
-            role,
-            signer,
-            validity,
-            warnings,
-        })
-    }
-
+/// The steps that read the request's fields.
+impl Leaf<'_> {
     fn warn(&mut self, warning: &str) {
         self.warnings.push(warning.to_owned());
     }
@@ -317,7 +292,7 @@ impl<'a> Leaf<'a> {
         if let Some(csr) = csr {
             self.take_from_csr(&mut names, csr)?;
         }
-        names.complete(request)?;
+        names.complete(names::includes_common_name(request)?)?;
         NameRules::for_caller(request, self.role).check(&names)?;
         Ok(names)
     }
@@ -360,40 +335,6 @@ impl<'a> Leaf<'a> {
         }
 
         Ok(())
-    }
-
-    /// Returns the encoded subject and the extensions. Only the names come from the caller.
-    fn contents(
-        &self,
-        names: &Names,
-        key: PublicKey<'_>,
-    ) -> Result<(Vec<u8>, ExtensionList), RequestError> {
-        let subject = names.subject(self.role.organization());
-        let mut extensions = ExtensionList::default();
-        extensions.set_usages(&self.role.usages()?);
-        if self.role.basic_constraints_valid_for_non_ca {
-            extensions.set_not_ca();
-        }
-        extensions.set_key_id(&key.id());
-        extensions.set_alt_names(&subject, &names.alt.encode());
-        let policies = policies::encode(&self.role.policy_identifiers)?;
-        extensions.set_list(&rfc5280::ID_CE_CERTIFICATE_POLICIES, false, &policies);
-        Ok((subject, extensions))
-    }
-
-    fn template<'t>(
-        &self,
-        request: &mut Request<'_>,
-        (subject, public_key): (&'t [u8], &'t [u8]),
-        extensions: ExtensionList,
-    ) -> Template<'t> {
-        Template {
-            serial: new_serial(request),
-            subject,
-            public_key,
-            validity: self.validity,
-            extensions,
-        }
     }
 
     /// Signs the certificate, stores it unless the role has `no_store`, and returns the response.

@@ -1,5 +1,6 @@
 //! The PKI secrets engine: an X.509 certificate authority.
 
+pub mod acme;
 mod ca_request;
 mod constraints;
 mod csr;
@@ -12,6 +13,7 @@ mod issue;
 mod issuer_set;
 mod issuers;
 mod keys;
+mod leaf;
 mod name_rules;
 mod names;
 mod output;
@@ -57,6 +59,7 @@ const GROUPS: &[&[Endpoint]] = &[
     revocation::external_crl::ENDPOINTS,
     revocation::ocsp::ENDPOINTS,
     revocation::tidy::ENDPOINTS,
+    acme::ENDPOINTS,
 ];
 
 /// The engine.
@@ -88,9 +91,14 @@ pub static BACKEND: Backend = Backend::new(
     "issuers/generate/root/exported",
     "issuers/generate/intermediate/exported",
     "keys/generate/exported",
+    "acme/new-eab",
+    "roles/{role}/acme/new-eab",
 ])
 .with_periodic(revocation::periodic)
-.with_restore(revocation::restore::correct)
+.with_restore(|mount| {
+    acme::restore::correct(mount)?;
+    revocation::restore::correct(mount)
+})
 .with_credentials(revocation::LEASE_HOOKS);
 
 const CONFIGURATION: Configuration = Configuration {
@@ -127,5 +135,7 @@ const CONFIGURATION: Configuration = Configuration {
         "config/ca",
         "revoke*",
         "tidy*",
+        "acme/*",
+        "roles/{role}/acme/*",
     ],
 };

@@ -94,7 +94,7 @@ impl<'a> NameRules<'a> {
         })
     }
 
-    fn allows_common_name(&self, name: &str) -> bool {
+    pub fn allows_common_name(&self, name: &str) -> bool {
         let validates = |kind: &str| self.role.cn_validations.iter().any(|one| one == kind);
         let kind = if name.contains('@') {
             "email"
@@ -105,7 +105,7 @@ impl<'a> NameRules<'a> {
     }
 
     /// Returns whether the role allows a host name or e-mail address.
-    fn allows_name(&self, name: &str) -> bool {
+    pub fn allows_name(&self, name: &str) -> bool {
         let role = self.role;
         let name = comparable(name);
         let (is_email, host) = match name.split_once('@') {

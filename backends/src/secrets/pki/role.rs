@@ -4,10 +4,12 @@ use serde_json::Value;
 use tenure_core::{request_error::RequestError, types::Cidrs};
 
 use super::{
+    csr::CSR,
     extensions::Usages,
     keys::key_kind,
     names::{Organization, OtherName, parse_entries},
     policies,
+    public_key::KeyKind,
     signature_options::SignatureOptions,
     store::{Config, ROLE_KIND},
     validity,
@@ -283,6 +285,21 @@ impl Role {
                 .filter_map(|(is_set, name)| is_set.then_some(name)),
         );
         Ok(usages)
+    }
+
+    /// Rejects a CSR's key unless it has the role's type and at least its size.
+    pub fn check_key(&self, kind: KeyKind) -> Result<(), RequestError> {
+        let is_large_enough = kind == KeyKind::Ed25519
+            || usize::try_from(self.key_bits).is_ok_and(|bits| kind.bits() >= bits);
+        let problem = match self.key_type.as_str() {
+            "any" => return Ok(()),
+            name if name != kind.name() => format!("the role requires keys of type {name}"),
+            _ if !is_large_enough => {
+                format!("the role requires a key of at least {} bits", self.key_bits)
+            }
+            _ => return Ok(()),
+        };
+        Err(RequestError::argument(CSR.name, problem))
     }
 
     /// Rejects invalid fields, and puts the others in their stored form.

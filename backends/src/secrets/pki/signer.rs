@@ -26,6 +26,7 @@ impl Template<'_> {
             der: der.to_vec(),
             issuer_id: issuer_id.to_owned(),
             not_after: self.validity.not_after,
+            acme_account: String::new(),
         };
         stored.save(request, &self.serial)
     }

@@ -1,6 +1,6 @@
 //! The stored configuration, issuers, keys and certificates.
 //!
-//! Record kinds 1 to 15 belong to issuing, and kinds from 16 to revocation.
+//! Record kinds 1 to 15 belong to issuing, 16 to 22 to revocation, and those from 23 to ACME.
 
 use std::collections::BTreeMap;
 
@@ -193,6 +193,9 @@ pub(super) struct StoredCertificate {
     /// The expiry time, in Unix seconds.
     #[prost(uint64, tag = "3")]
     pub not_after: u64,
+    /// The ID of the ACME account that ordered it, or empty.
+    #[prost(string, tag = "4")]
+    pub acme_account: String,
 }
 
 impl Record for StoredCertificate {

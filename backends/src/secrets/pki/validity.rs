@@ -73,7 +73,7 @@ pub(super) fn check_role(role: &Role) -> Result<(), RequestError> {
 }
 
 /// The values of [`FIELDS`], and the mount's settings.
-struct Requested {
+pub(super) struct Requested {
     now: u64,
     ttl: Option<u64>,
     not_before: Option<u64>,
@@ -83,20 +83,30 @@ struct Requested {
 }
 
 impl Requested {
-    fn read(request: &Request<'_>) -> Result<Self, RequestError> {
+    /// Requests nothing, so that the defaults of the role and the mount apply.
+    pub fn defaults(request: &Request<'_>) -> Self {
+        let ttls = request.mount.effective_ttls(request.context.ttl);
+        Self {
+            now: request.stable_now().as_seconds(),
+            ttl: None,
+            not_before: None,
+            not_after: None,
+            mount_ttl: ttls.default_ttl().as_seconds(),
+            mount_max_ttl: ttls.max_ttl().as_seconds(),
+        }
+    }
+
+    pub fn read(request: &Request<'_>) -> Result<Self, RequestError> {
         let time =
             |field: &Field| parse_time(field.name, &request.text(field)?.unwrap_or_default());
-        let ttls = request.mount.effective_ttls(request.context.ttl);
         let requested = Self {
-            now: request.stable_now().as_seconds(),
             ttl: request
                 .duration(&TTL)?
                 .map(Ttl::as_seconds)
                 .and_then(nonzero),
             not_before: time(&NOT_BEFORE)?,
             not_after: time(&NOT_AFTER)?,
-            mount_ttl: ttls.default_ttl().as_seconds(),
-            mount_max_ttl: ttls.max_ttl().as_seconds(),
+            ..Self::defaults(request)
         };
 
         if requested.ttl.is_some() && requested.not_after.is_some() {
@@ -153,11 +163,10 @@ impl Validity {
 
     /// Returns the requested validity within the role's limits.
     pub(super) fn for_role(
-        request: &Request<'_>,
+        requested: &Requested,
         role: &Role,
         warnings: &mut Vec<String>,
     ) -> Result<Self, RequestError> {
-        let requested = Requested::read(request)?;
         let max_ttl = nonzero(role.max_ttl).unwrap_or(requested.mount_max_ttl);
         let default_ttl = nonzero(role.ttl).unwrap_or(requested.mount_ttl);
         let fixed_end = parse_time(NOT_AFTER.name, &role.not_after)?;

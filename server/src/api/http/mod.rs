@@ -2,6 +2,7 @@
 //! of endpoints has a file that parses its requests and formats its responses. Authentication and
 //! authorization happen in the pipeline.
 
+mod acme;
 mod audit;
 mod backup;
 mod binding;
@@ -140,9 +141,13 @@ async fn reject(services: &Services, caller: &HttpCaller, call: Refused) -> Resu
 }
 
 /// Handles one HTTP request.
-pub async fn handle_request(services: Arc<Services>, request: Request<Body>) -> Response<Body> {
+pub async fn handle_request(services: Arc<Services>, mut request: Request<Body>) -> Response<Body> {
     let id = request.extensions().get::<RequestId>().copied();
     let is_head = request.method() == Method::HEAD;
+    let is_acme = acme::is_request(&request);
+    if is_acme && is_head {
+        *request.method_mut() = Method::GET;
+    }
     let is_retry = crate::pipeline::is_retry(request.headers());
     let uri = request.uri().clone();
     let mut pattern = None;
@@ -153,7 +158,12 @@ pub async fn handle_request(services: Arc<Services>, request: Request<Body>) -> 
                 Some(Some(reply)) => reply,
                 _ => {
                     let pattern = pattern.unwrap_or_else(|| pattern_of(uri.path()));
-                    error_reply(&status, leases::current_pattern(pattern), is_retry)
+                    let reply = error_reply(&status, leases::current_pattern(pattern), is_retry);
+                    if is_acme {
+                        acme::to_problem(reply, &status)
+                    } else {
+                        reply
+                    }
                 }
             }
         }

@@ -28,7 +28,7 @@ pub struct Reply {
     status: StatusCode,
     code: Code,
     content: Content,
-    /// Rate limit headers, [`APPLIED_HEADER`] and [`WARNING_HEADER`].
+    /// The headers of a raw body, rate limit headers, [`APPLIED_HEADER`] and [`WARNING_HEADER`].
     headers: Vec<(&'static str, HeaderValue)>,
     location: Option<HeaderValue>,
 }
@@ -289,7 +289,22 @@ impl Reply {
     pub fn raw(raw: v1::RawBody) -> Self {
         let status = u16::try_from(raw.http_status).ok();
         let status = status.and_then(|status| StatusCode::from_u16(status).ok());
+
+        let retry_after =
+            (raw.retry_after_seconds > 0).then(|| raw.retry_after_seconds.to_string());
+        let single = [
+            ("replay-nonce", &raw.replay_nonce),
+            ("location", &raw.location),
+        ];
+        let headers = single
+            .into_iter()
+            .chain(raw.links.iter().map(|link| ("link", link)))
+            .chain(retry_after.iter().map(|seconds| ("retry-after", seconds)))
+            .filter(|(_, value)| !value.is_empty())
+            .filter_map(|(name, value)| Some((name, HeaderValue::from_str(value).ok()?)));
+
         Self {
+            headers: headers.collect(),
             content: Content::Raw(raw),
             ..Self::bare(status.unwrap_or(StatusCode::OK), Value::Null)
         }
@@ -392,8 +407,20 @@ impl Reply {
             .extend(value.map(|value| (APPLIED_HEADER, value)));
     }
 
+    /// Replaces an error's body with the one that `render` returns for its HTTP status.
+    pub(super) fn map_error(self, render: impl FnOnce(u16) -> v1::RawBody) -> Self {
+        Self {
+            code: self.code,
+            ..Self::raw(render(self.status.as_u16()))
+        }
+    }
+
     /// Removes the body, for a HEAD request.
     pub fn without_body(mut self) -> Self {
+        // ACME's `new-nonce` is a 204 for GET, and a 200 for HEAD.
+        if matches!(self.content, Content::Raw(_)) && self.status == StatusCode::NO_CONTENT {
+            self.status = StatusCode::OK;
+        }
         self.content = Content::Empty;
         self
     }

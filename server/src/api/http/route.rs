@@ -40,7 +40,7 @@ pub enum Operation {
     Delete,
     /// PATCH.
     Patch,
-    /// HEAD, which only the status routes that need no token support.
+    /// HEAD, which only the status routes that need no token support. ACME's is served as a read.
     Head,
     /// GET with `help=true`: the path's help text.
     Help,

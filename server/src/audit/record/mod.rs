@@ -1,6 +1,6 @@
 //! Formats audit records. Each is one line of JSON with Vault's fields, so that tools for Vault's
-//! audit log can read it. Tenure adds the deciding policy rule, as `policy_results.rule`, and the
-//! token's namespace, as `auth.namespace`.
+//! audit log can read it. Tenure adds the deciding policy rule, as `policy_results.rule`, the
+//! token's namespace, as `auth.namespace`, and the outcome of an ACME request, as `response.summary`.
 //!
 //! Tokens, accessors and values are replaced with HMACs. Names, paths, policies and addresses are
 //! in plaintext.
@@ -129,6 +129,7 @@ pub fn format_records(
             // `true` marks the data as a response body.
             hasher.hash_data((data, true), request.fields, non_hmac_keys)
         }),
+        summary: parsed_response.summary.as_ref(),
         warnings: clip_warnings(&parsed_response.warnings),
         wrap_info: hasher
             .zip(outcome.wrap_info)

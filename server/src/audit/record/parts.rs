@@ -117,6 +117,8 @@ pub(super) struct ResponsePart<'a> {
     pub(super) secret: Option<Lease<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) data: Option<Verbatim>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) summary: Option<&'a Verbatim>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) warnings: Vec<Cow<'a, str>>,
     #[serde(skip_serializing_if = "Option::is_none")]

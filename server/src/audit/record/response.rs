@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use serde::Deserialize;
 use tenure_backends::LoginUser;
+use tenure_json::Verbatim;
 use tenure_proto::{Rpc, v1};
 
 use super::auth::{AuditedLogin, RenderedAuth};
@@ -17,6 +18,8 @@ pub struct AuditedResponse<'a> {
     pub(super) data: Option<&'a str>,
     pub(super) lease_id: Cow<'a, str>,
     pub(super) warnings: Vec<String>,
+    /// What a backend reports about a write whose body is opaque.
+    pub(super) summary: Option<Verbatim>,
     pub(super) auth: Option<Box<RenderedAuth>>,
     /// The user of a login whose response has no token.
     pub(super) login: Option<AuditedLogin<'a>>,
@@ -41,7 +44,7 @@ impl<'a> AuditedResponse<'a> {
                 lease_id: envelope.lease_id.into(),
                 warnings: envelope.warnings.unwrap_or_default(),
                 auth: envelope.auth,
-                login: None,
+                ..Self::default()
             },
             Err(_) => Self {
                 data: text,
@@ -79,6 +82,16 @@ impl<'a> AuditedResponse<'a> {
             warnings: warnings.clone(),
             ..Self::default()
         })
+    }
+
+    /// Adds the summary of a raw response to a write, which its HTTP form lacks.
+    pub fn with_summary(self, response: &CallResponse) -> Self {
+        let write = response.message::<v1::WriteResponse>();
+        let raw = write.and_then(|write| write.raw.as_ref());
+        Self {
+            summary: raw.and_then(|raw| Verbatim::new(raw.summary.clone())),
+            ..self
+        }
     }
 
     /// Adds the user of a successful login, whose token may be wrapped.

@@ -186,6 +186,7 @@ async fn silent_addresses_do_not_hide_a_working_one() {
         tls: None,
         server_name: None,
         unix_socket: None,
+        addresses: None,
         ack_timeout: None,
         resolve: |_| Box::pin(ready(Ok(vec![SILENT, SILENT, WORKING, WORKING, WORKING]))),
     };
@@ -222,6 +223,7 @@ async fn an_unrestricted_client_leaves_name_resolution_to_its_proxy() {
         tls: None,
         server_name: None,
         unix_socket: None,
+        addresses: None,
         ack_timeout: None,
         resolve: |host| panic!("{host} was resolved"),
     };
@@ -244,6 +246,7 @@ async fn send_through(address: &str, url: &str, tls: Option<ClientConfig>) -> u1
         tls: tls.map(Arc::new),
         server_name: None,
         unix_socket: None,
+        addresses: None,
         ack_timeout: None,
         resolve: |_| Box::pin(ready(Err(io::ErrorKind::NotFound.into()))),
     };

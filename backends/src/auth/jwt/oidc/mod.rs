@@ -28,10 +28,10 @@ use super::{
     role::Role,
 };
 use crate::{
-    auth::jws::{UnverifiedToken, invalid_token},
     backend::{Login, Reply},
     errors::{UNSUPPORTED, external_rejection},
     fields::{Field, FieldKind},
+    jose::jws::{UnverifiedToken, invalid_token},
     request::Request,
 };
 

@@ -4,8 +4,8 @@ use std::{cell::RefCell, rc::Rc, sync::LazyLock};
 
 use super::{oidc::parse, *};
 use crate::{
-    auth::jws::{PublicKey, UnverifiedToken},
     google::GoogleIdentity,
+    jose::jws::{PublicKey, UnverifiedToken},
     limits::JWT_DIRECTORY_QUERIES_MAX,
 };
 

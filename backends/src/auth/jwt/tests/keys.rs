@@ -35,7 +35,7 @@ fn each_algorithm_verifies_only_with_its_own_key() {
             json!({"jwks_url": JWKS_URL}),
         ] {
             cluster.write(CONFIG, config).unwrap();
-            for algorithm in crate::auth::jws::algorithm_names() {
+            for algorithm in crate::jose::jws::algorithm_names() {
                 let jwt = key.sign_with(json!({"alg": algorithm}), &claims(json!({})));
                 let is_own = algorithms.contains(algorithm);
                 let expected = if is_own { "OK" } else { NO_KEY };
@@ -219,7 +219,7 @@ fn invalid_configurations_are_rejected_and_change_nothing() {
         changes
     };
     let short_rsa = json!({"kty": "RSA", "n": encode([0xff; 128]), "e": "AQAB"});
-    let short_rsa = crate::auth::jws::PublicKey::from_jwk(&short_rsa).unwrap();
+    let short_rsa = crate::jose::jws::PublicKey::from_jwk(&short_rsa).unwrap();
     assert!(!short_rsa.is_supported());
     for (changes, expected) in [
         (keys(Value::Null), "exactly one of"),

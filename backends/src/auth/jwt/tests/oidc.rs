@@ -7,7 +7,7 @@ use percent_encoding::percent_decode_str;
 use tenure_core::state::BackendRows;
 
 use super::*;
-use crate::auth::jws::UnverifiedToken;
+use crate::jose::jws::UnverifiedToken;
 
 const REDIRECT_URI: &str = "http://localhost:8250/oidc/callback";
 const USED: &str = "Expired or missing OAuth state";
@@ -268,7 +268,7 @@ fn at_hash_uses_the_hash_function_of_the_signature() {
         ("384", "SeGOaEgS6QNKbB7vkLM3y8nujeY4Ple3"),
         ("512", "kyd4-h3ZoV2sH212kLKbcOnCBajStKQ38Ae_bfT-PFI"),
     ];
-    for algorithm in crate::auth::jws::algorithm_names() {
+    for algorithm in crate::jose::jws::algorithm_names() {
         for (bits, hash) in hashes {
             let jwt = key.sign_with(json!({"alg": algorithm}), &json!({"at_hash": hash}));
             let checked = UnverifiedToken::parse(&jwt, &[])

@@ -25,9 +25,9 @@ use tenure_core::request_error::RequestError;
 
 pub(super) use self::{
     import::{import_crls, keep_revoked},
-    revoke::{LEASE_HOOKS, lease},
+    revoke::{LEASE_HOOKS, lease, revoke_stored},
 };
-use super::{certificate::Certificate, serial::Serial};
+use super::{acme, certificate::Certificate, serial::Serial};
 use crate::{
     backend::Reply,
     records::Record,
@@ -112,7 +112,8 @@ fn sha256(bytes: &[u8]) -> Vec<u8> {
     digest::digest(&SHA256, bytes).as_ref().to_vec()
 }
 
-/// Runs one step of the background work: packs new CRL entries, and then continues any tidy.
+/// Runs one step of the background work: packs new CRL entries, deletes expired ACME orders, and then
+/// continues any tidy.
 pub(super) fn periodic(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let next_page = if request.page.after == TIDY_PAGE {
         if tidy_run::step(request)? {
@@ -120,7 +121,7 @@ pub(super) fn periodic(request: &mut Request<'_>) -> Result<Reply, RequestError>
         } else {
             ""
         }
-    } else if entries::pack(request)? {
+    } else if entries::pack(request)? || acme::delete_expired_orders(request)? {
         PACK_PAGE
     } else {
         TIDY_PAGE

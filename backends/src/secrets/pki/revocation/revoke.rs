@@ -219,6 +219,7 @@ fn requested_certificate(
         issuer_id: issuer.id.clone(),
         not_after: certificate.not_after,
         der: der.clone(),
+        acme_account: String::new(),
     };
     Ok((presented, false))
 }
@@ -376,8 +377,16 @@ fn revoke_leased(request: &mut Request<'_>, lease: &CredentialRecord) -> Result<
     if has_ended || Revocation::load(request, &serial)?.is_some() {
         return Ok(());
     }
+    revoke_stored(request, &stored)
+}
+
+/// Revokes a stored leaf that has no revocation yet.
+pub(in crate::secrets::pki) fn revoke_stored(
+    request: &mut Request<'_>,
+    stored: &StoredCertificate,
+) -> Result<(), RequestError> {
     let issuers = Issuers::load(request)?;
     let certificate = Certificate::parse(&stored.der).ok_or(MALFORMED)?;
     let issuer = issuers.issuer_of(&certificate, &stored.issuer_id);
-    Revocation::new(request, &certificate, issuer)?.save(request, &serial)
+    Revocation::new(request, &certificate, issuer)?.save(request, &certificate.serial)
 }

@@ -115,6 +115,7 @@ fn status(run: Option<&TidyRun>) -> Reply {
                 json!(shown.deleted_revocations),
             ),
             ("missing_issuer_cert_count", json!(shown.missing_issuers)),
+            ("acme_account_deleted_count", json!(shown.deleted_accounts)),
             // A step that fails is retried, so a tidy never ends with an error.
             ("error", Value::Null),
             ("current_cert_store_count", Value::Null),

@@ -8,8 +8,9 @@ use tenure_core::{
 use super::{
     Revocation, entries,
     tidy_settings::{
-        CERT_STORE, ENABLED, EXPIRED_ISSUERS, INTERVAL, ISSUER_ASSOCIATIONS, ISSUER_BUFFER,
-        PAGE_SIZE, PAUSE, REVOKED_BUFFER, REVOKED_CERTS, SAFETY_BUFFER, TidySettings,
+        ACME, ACME_BUFFER, CERT_STORE, ENABLED, EXPIRED_ISSUERS, INTERVAL, ISSUER_ASSOCIATIONS,
+        ISSUER_BUFFER, PAGE_SIZE, PAUSE, REVOKED_BUFFER, REVOKED_CERTS, SAFETY_BUFFER,
+        TidySettings,
     },
 };
 use crate::{
@@ -17,7 +18,7 @@ use crate::{
     records::{PeekedRecord, Record},
     request::{Request, Scope},
     secrets::pki::{
-        issuers,
+        acme, issuers,
         store::{Config, StoredCertificate},
     },
 };
@@ -29,11 +30,12 @@ type Phase = fn(&mut TidyRun, &mut Request<'_>) -> Result<Option<Vec<u8>>, Reque
 
 /// The phases, each with its status message. A stored run holds an index into this list. CRL
 /// entries come first, so that a cancelled run leaves no entry without its revocation record.
-const PHASES: [(&str, Phase); 4] = [
+const PHASES: [(&str, Phase); 5] = [
     ("Tidying CRLs", TidyRun::tidy_crls),
     ("Tidying revoked certificates", TidyRun::tidy_revocations),
     ("Tidying the certificate store", TidyRun::tidy_certificates),
     ("Tidying issuers", TidyRun::tidy_issuers),
+    ("Tidying ACME accounts", TidyRun::tidy_accounts),
 ];
 
 /// The running or most recent tidy.
@@ -62,6 +64,8 @@ pub(super) struct TidyRun {
     pub deleted_revocations: u64,
     #[prost(uint64, tag = "10")]
     pub missing_issuers: u64,
+    #[prost(uint64, tag = "11")]
+    pub deleted_accounts: u64,
 }
 
 impl Record for TidyRun {
@@ -197,6 +201,19 @@ impl TidyRun {
             issuers::delete_issuers(request, &expired)?;
         }
         Ok(None)
+    }
+
+    fn tidy_accounts(
+        &mut self,
+        request: &mut Request<'_>,
+    ) -> Result<Option<Vec<u8>>, RequestError> {
+        if !self.settings.is_on(&ACME) {
+            return Ok(None);
+        }
+        let mut rows = self.page::<acme::Account>(request)?;
+        let ids = rows.iter().map(|row| row.name.as_str());
+        self.deleted_accounts += acme::delete_idle(request, ids, self.cutoff(&ACME_BUFFER))?;
+        Ok(rows.pop().map(|last| last.cursor))
     }
 }
 

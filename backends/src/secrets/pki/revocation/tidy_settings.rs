@@ -55,9 +55,9 @@ const LEGACY_BUNDLE: Field = flag(
     "tidy_move_legacy_ca_bundle",
     "Finds nothing, because there is no legacy CA bundle.",
 );
-const ACME: Field = flag(
+pub(super) const ACME: Field = flag(
     "tidy_acme",
-    "Finds nothing, because there are no ACME accounts.",
+    "Delete idle ACME accounts that have no binding.",
 );
 pub(super) const SAFETY_BUFFER: Field = period(
     "safety_buffer",
@@ -73,9 +73,9 @@ pub(super) const ISSUER_BUFFER: Field = period(
     "How long an issuer is kept after it expires.",
 )
 .default("31536000");
-const ACME_BUFFER: Field = period(
+pub(super) const ACME_BUFFER: Field = period(
     "acme_account_safety_buffer",
-    "Has no effect, because there are no ACME accounts.",
+    "How long such an account is kept after its last order and certificate have expired.",
 )
 .default("2592000");
 pub(super) const PAUSE: Field = Field::new(

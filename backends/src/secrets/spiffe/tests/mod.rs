@@ -10,10 +10,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use tenure_core::{request_error::RequestError, types::TokenId};
 use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
-use crate::{
-    auth::{jws::UnverifiedToken, userpass},
-    testing::*,
-};
+use crate::{auth::userpass, jose::jws::UnverifiedToken, testing::*};
 
 const BY_NAME: &str = r#"{"sub": "/service/{{identity.entity.name}}"}"#;
 

@@ -51,7 +51,8 @@ impl Reply {
             Content::Raw(mut raw) => {
                 raw.body.shrink_to_fit();
                 let body = Body::new(http_body_util::Full::new(Bytes::from(raw.body)));
-                (body, HeaderValue::from_str(&raw.content_type).ok())
+                let content_type = HeaderValue::from_str(&raw.content_type).ok();
+                (body, content_type.filter(|value| !value.is_empty()))
             }
         };
 

@@ -1,4 +1,5 @@
-//! Bounds the connections that clients can make the node open to one LDAP directory.
+//! Bounds the connections that clients can make the node open to an external system, such as one LDAP
+//! directory.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,25 +15,25 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use super::Context;
-use crate::{
-    error::Error,
-    limits::{LDAP_CALLS_WAITING_MAX, LDAP_CONNECTIONS_MAX},
-};
+use crate::error::Error;
 
-/// The calls that use or wait for one directory.
-pub(super) struct DirectoryPool {
+/// The calls that use or wait for a connection.
+pub(super) struct CallPool {
     connections: Arc<Semaphore>,
     /// Slots for running and waiting calls.
     slots: FairLimiter<ClientNetwork>,
     started: Instant,
+    /// The error message for a call that gets no slot.
+    rejection: &'static str,
 }
 
-impl DirectoryPool {
-    pub fn new() -> Self {
+impl CallPool {
+    pub fn new(connections_max: usize, calls_max: usize, rejection: &'static str) -> Self {
         Self {
-            connections: Arc::new(Semaphore::new(LDAP_CONNECTIONS_MAX)),
-            slots: FairLimiter::new(SlotLimits::with_total(LDAP_CALLS_WAITING_MAX)),
+            connections: Arc::new(Semaphore::new(connections_max)),
+            slots: FairLimiter::new(SlotLimits::with_total(calls_max)),
             started: Instant::now(),
+            rejection,
         }
     }
 
@@ -53,8 +54,9 @@ impl DirectoryPool {
             .acquire_preemptible(client, class, waiter.clone());
 
         Ok(PoolSlot {
-            _slot: Box::new(slot.map_err(|_| overloaded())?),
+            _slot: Box::new(slot.map_err(|_| overloaded(self.rejection))?),
             waiter,
+            rejection: self.rejection,
         })
     }
 
@@ -64,8 +66,7 @@ impl DirectoryPool {
         slot: &PoolSlot,
         deadline: Instant,
     ) -> Result<OwnedSemaphorePermit, Error> {
-        let permit = slot.wait(Arc::clone(&self.connections).acquire_owned(), deadline);
-        permit.await?.map_err(|_| Error::stopping())
+        slot.acquire(Arc::clone(&self.connections), deadline).await
     }
 }
 
@@ -73,9 +74,20 @@ impl DirectoryPool {
 pub(super) struct PoolSlot {
     _slot: Box<dyn Send + Sync>,
     waiter: Arc<Waiter>,
+    rejection: &'static str,
 }
 
 impl PoolSlot {
+    /// Waits for a permit, like [`Self::wait`].
+    pub async fn acquire(
+        &self,
+        semaphore: Arc<Semaphore>,
+        deadline: Instant,
+    ) -> Result<OwnedSemaphorePermit, Error> {
+        let permit = self.wait(semaphore.acquire_owned(), deadline).await?;
+        permit.map_err(|_| Error::stopping())
+    }
+
     /// Waits for `ready`, unless the deadline passes or the slot is evicted first.
     pub async fn wait<T>(
         &self,
@@ -84,7 +96,7 @@ impl PoolSlot {
     ) -> Result<T, Error> {
         tokio::select! {
             ready = timeout_at(deadline, ready) => ready.map_err(|_| Error::deadline(Applied::No)),
-            () = self.waiter.evicted.cancelled() => Err(overloaded()),
+            () = self.waiter.evicted.cancelled() => Err(overloaded(self.rejection)),
         }
     }
 }
@@ -122,7 +134,6 @@ impl Preemptible for Waiter {
     }
 }
 
-fn overloaded() -> Error {
-    let message = "too many logins are waiting for the LDAP directory; try again later";
+fn overloaded(message: &str) -> Error {
     Error::new(Code::ResourceExhausted, "OVERLOADED", message)
 }

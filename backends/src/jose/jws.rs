@@ -1,4 +1,4 @@
-//! Public keys, and the verification of a JWT's signature. Each auth method checks the claims itself.
+//! Public keys, and the verification of JSON Web Signatures. Each backend checks the payload itself.
 //! This uses aws-lc-rs directly, because jsonwebtoken lacks ES512.
 
 use std::fmt::Display;
@@ -34,17 +34,42 @@ static ALGORITHMS: [(&str, &dyn VerificationAlgorithm); 10] = [
 ];
 
 /// Returns the error for a token that is malformed, forged, expired or meant for another party.
-pub(super) fn invalid_token(problem: impl Display) -> RequestError {
+pub(crate) fn invalid_token(problem: impl Display) -> RequestError {
     RequestError::invalid(format!("error validating token: {problem}"))
 }
 
 /// Returns the names of the supported signature algorithms.
-pub(super) fn algorithm_names() -> Vec<&'static str> {
+pub(crate) fn algorithm_names() -> Vec<&'static str> {
     ALGORITHMS.iter().map(|(name, _)| *name).collect()
 }
 
+/// Returns the name and the implementation of a header's algorithm, if it is supported.
+pub(crate) fn algorithm(
+    header: &Value,
+) -> Option<(&'static str, &'static dyn VerificationAlgorithm)> {
+    let mut algorithms = ALGORITHMS.iter().copied();
+    algorithms.find(|(name, _)| header["alg"] == *name)
+}
+
+/// Returns the SHA-256 thumbprint of a JSON Web Key (RFC 7638), in base64url.
+pub(crate) fn thumbprint(jwk: &Value) -> Option<String> {
+    let required: &[&str] = match jwk["kty"].as_str()? {
+        "RSA" => &["e", "kty", "n"],
+        "EC" => &["crv", "kty", "x", "y"],
+        "OKP" => &["crv", "kty", "x"],
+        _ => return None,
+    };
+    let members = Value::from_iter(required.iter().map(|name| (*name, jwk[name].clone())));
+    Some(encoded_digest(&members.to_string()))
+}
+
+/// Returns the SHA-256 hash of a string, in base64url.
+pub(crate) fn encoded_digest(text: &str) -> String {
+    URL_SAFE_NO_PAD.encode(digest(&SHA256, text.as_bytes()))
+}
+
 /// A public key, in an encoding that aws-lc-rs reads.
-pub(crate) struct PublicKey(Vec<u8>);
+pub(crate) struct PublicKey(pub Vec<u8>);
 
 impl PublicKey {
     /// Returns the keys in PEM-encoded public keys and certificates, or `None` if the text has no
@@ -84,6 +109,17 @@ impl PublicKey {
         Some(Self(key))
     }
 
+    /// Returns whether this key made the signature.
+    pub fn verifies(
+        &self,
+        algorithm: &'static dyn VerificationAlgorithm,
+        signed_text: &str,
+        signature: &[u8],
+    ) -> bool {
+        let key = UnparsedPublicKey::new(algorithm, &self.0);
+        key.verify(signed_text.as_bytes(), signature).is_ok()
+    }
+
     /// Returns whether the key is well-formed and of a supported type, whatever its size.
     pub fn is_well_formed(&self) -> bool {
         ALGORITHMS
@@ -104,17 +140,17 @@ impl PublicKey {
 }
 
 /// Decodes base64url. Some issuers, such as AWS load balancers, add padding.
-fn decode(text: &str) -> Option<Vec<u8>> {
+pub(crate) fn decode(text: &str) -> Option<Vec<u8>> {
     URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
 }
 
-fn decode_object(text: &str) -> Option<Value> {
+pub(crate) fn decode_object(text: &str) -> Option<Value> {
     let value: Value = serde_json::from_slice(&decode(text)?).ok()?;
     value.is_object().then_some(value)
 }
 
 /// Returns a token's claims without verifying anything, for a token that its issuer will review.
-pub(super) fn unverified_claims(token: &str) -> Option<Value> {
+pub(crate) fn unverified_claims(token: &str) -> Option<Value> {
     match token.split('.').collect::<Vec<_>>()[..] {
         [_, payload, _] => decode_object(payload),
         _ => None,
@@ -152,8 +188,7 @@ impl<'a> UnverifiedToken<'a> {
             ));
         }
 
-        let Some((name, algorithm)) = ALGORITHMS.iter().find(|(name, _)| header["alg"] == *name)
-        else {
+        let Some((name, algorithm)) = algorithm(&header) else {
             let names = algorithm_names().join(", ");
             return Err(invalid_token(format!(
                 "the signature algorithm (alg) must be one of {names}"
@@ -167,7 +202,7 @@ impl<'a> UnverifiedToken<'a> {
 
         Ok(Self {
             header,
-            algorithm: *algorithm,
+            algorithm,
             signed_text,
             payload,
             signature,
@@ -176,11 +211,8 @@ impl<'a> UnverifiedToken<'a> {
 
     /// Returns the claims if one of the keys signed the token.
     pub fn verify(&self, keys: impl Iterator<Item = PublicKey>) -> Option<Value> {
-        let is_signer = |key: PublicKey| {
-            let key = UnparsedPublicKey::new(self.algorithm, key.0);
-            key.verify(self.signed_text.as_bytes(), &self.signature)
-                .is_ok()
-        };
+        let is_signer =
+            |key: PublicKey| key.verifies(self.algorithm, self.signed_text, &self.signature);
         let is_signed = keys.take(JWT_KEYS_MAX).any(is_signer);
         is_signed.then(|| self.payload.clone())
     }
