@@ -56,3 +56,6 @@ impl ChallengeQueue {
         Ok((slot, account, mount, connection))
     }
 }
+
+#[cfg(test)]
+mod tests;
