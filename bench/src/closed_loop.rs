@@ -101,6 +101,7 @@ pub async fn measure<W: Worker>(workers: Vec<W>, window: Window) -> Outcome<Samp
         first_failure: tally.first_failure.clone(),
         generator_cpu: (thread_cpu_time() - cpu_before).div_duration_f64(elapsed),
         cluster_cpu_us: None,
+        requests: None,
     })
 }
 

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
-use http::{Method, Request, header::HOST};
+use http::{Method, Request, Response, header::HOST, request::Builder};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
@@ -114,14 +114,21 @@ impl HttpClient {
         token: &str,
         body: Bytes,
     ) -> Outcome<(u16, Bytes)> {
-        let mut request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header(HOST, &self.host);
+        let mut request = Request::builder().method(method).uri(path);
         if !token.is_empty() {
             request = request.header("x-vault-token", token);
         }
+        let response = self.exchange(request, body).await?;
+        Ok((response.status().as_u16(), response.into_body()))
+    }
+
+    /// Sends a request with any headers, and returns the whole response.
+    ///
+    /// # Errors
+    /// Fails if the request is invalid or the connection fails.
+    pub async fn exchange(&mut self, request: Builder, body: Bytes) -> Outcome<Response<Bytes>> {
         let request = request
+            .header(HOST, &self.host)
             .body(Full::new(body))
             .map_err(|error| error.to_string())?;
         self.send.ready().await.map_err(|error| error.to_string())?;
@@ -130,14 +137,9 @@ impl HttpClient {
             .send_request(request)
             .await
             .map_err(|error| error.to_string())?;
-        let status = response.status().as_u16();
-        let body = response
-            .into_body()
-            .collect()
-            .await
-            .map_err(|error| error.to_string())?
-            .to_bytes();
-        Ok((status, body))
+        let (head, body) = response.into_parts();
+        let body = body.collect().await.map_err(|error| error.to_string())?;
+        Ok(Response::from_parts(head, body.to_bytes()))
     }
 
     /// Sends a JSON request and returns the JSON response, or `null` if it is empty.

@@ -87,6 +87,8 @@ enum Run {
     Replicas(runs::replicas::Arguments),
     /// Measure the minting of SPIFFE identities beside OpenBao, and the delay of a denial
     Identities(runs::identities::Arguments),
+    /// Measure complete ACME orders beside OpenBao
+    Acme(runs::acme::Arguments),
     /// Measure the rotation and download of a large CRL
     Crl(runs::crl::Arguments),
     /// Apply full load for several minutes, and fail on a spurious election
@@ -138,6 +140,7 @@ async fn run_benchmark(run: Run, dir: Option<PathBuf>) -> Outcome<()> {
         Run::Namespaces(arguments) => runs::namespaces::run(arguments, &dir).await,
         Run::Replicas(arguments) => runs::replicas::run(arguments, &dir).await,
         Run::Identities(arguments) => runs::identities::run(arguments, &dir).await,
+        Run::Acme(arguments) => runs::acme::run(arguments, &dir).await,
         Run::Crl(arguments) => runs::crl::run(arguments, &dir).await,
         Run::Steady(arguments) => runs::steady::run(arguments, &dir).await,
     }

@@ -23,6 +23,8 @@ pub struct Sample {
     pub generator_cpu: f64,
     /// The CPU time of all nodes for one successful operation, in microseconds, if it was measured.
     pub cluster_cpu_us: Option<f64>,
+    /// Number of requests that the operations sent, if they were counted.
+    pub requests: Option<u64>,
 }
 
 impl Sample {
@@ -45,6 +47,7 @@ impl Sample {
             first_failure: rounds.iter().find_map(|round| round.first_failure.clone()),
             generator_cpu: figure(|round| round.generator_cpu),
             cluster_cpu_us: median(rounds.iter().filter_map(|round| round.cluster_cpu_us)),
+            requests: rounds.iter().map(|round| round.requests).sum(),
         }
     }
 }

@@ -18,10 +18,17 @@ use tenure_tests::{
     ports::free_address,
     server_cluster::{Outcome, wait_until},
 };
+use tokio::time::sleep;
 
 pub use self::certificates::Certificates;
 use self::config::{AUDIT_LOG, NodeConfig};
-use crate::{http_client::HttpEndpoint, operation::TargetNode, request::string_at};
+use crate::{
+    closed_loop::{Window, Worker, measure},
+    http_client::HttpEndpoint,
+    operation::TargetNode,
+    request::string_at,
+    sample::Sample,
+};
 
 /// The size of a cluster, unless a benchmark chooses another.
 pub const NODES: usize = 3;
@@ -30,6 +37,8 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(90);
 /// Minimum time before resubmitting the share to a joining node. Two submissions in quick
 /// succession make OpenBao run two leadership loops (seen with 2.7.2).
 const UNSEAL_RETRY_INTERVAL: Duration = Duration::from_secs(15);
+/// How long followers get to apply the last writes before their CPU time is read.
+const APPLY_TIME: Duration = Duration::from_millis(200);
 
 /// A server that this module can start.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -270,6 +279,35 @@ impl Cluster {
     /// Fails if the status of a process cannot be read.
     pub fn cpu_time(&self) -> Outcome<Duration> {
         self.nodes.iter().map(|node| node.process.cpu_time()).sum()
+    }
+
+    /// Measures connected clients and their CPU cost. `writes` is whether they change stored data.
+    ///
+    /// # Errors
+    /// Fails if a node is down.
+    pub async fn measure(
+        &self,
+        clients: Vec<impl Worker>,
+        measured: Duration,
+        writes: bool,
+    ) -> Outcome<Sample> {
+        // A warm-up would add to the CPU time. The median leaves out a round with cold caches.
+        let window = Window {
+            warm_up: Duration::ZERO,
+            measured,
+        };
+        let cpu_before = self.cpu_time()?;
+        let mut sample = measure(clients, window).await?;
+        if writes {
+            sleep(APPLY_TIME).await;
+        }
+
+        let cpu = self.cpu_time()? - cpu_before;
+        let operations = sample.successes;
+        sample.cluster_cpu_us =
+            (operations > 0).then(|| cpu.as_micros() as f64 / operations as f64);
+
+        Ok(sample)
     }
 
     /// Empties the audit logs, and returns the number of bytes that they had.

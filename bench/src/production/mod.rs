@@ -12,19 +12,11 @@ use std::{net::SocketAddr, rc::Rc, time::Duration};
 
 use futures_util::future::try_join_all;
 use tenure_tests::{Random, server_cluster::Outcome};
-use tokio::time::sleep;
 
 use self::{client::Client, setup::Tokens};
 pub use self::{dataset::Dataset, workload::Workload};
-use crate::{
-    closed_loop::{Window, Worker, measure},
-    http_cluster::Cluster,
-    limits::RSA_WARM_UP_KEYS,
-    sample::Sample,
-};
+use crate::{closed_loop::Worker, http_cluster::Cluster, limits::RSA_WARM_UP_KEYS, sample::Sample};
 
-/// How long followers get to apply the last writes before their CPU time is read.
-const APPLY_TIME: Duration = Duration::from_millis(200);
 /// The least that an audited operation adds to the logs.
 const AUDIT_BYTES_MIN: u64 = 500;
 
@@ -93,24 +85,8 @@ impl Deployment {
         writes: bool,
     ) -> Outcome<Sample> {
         self.cluster.truncate_audit_logs()?;
-
-        // A warm-up would add to the CPU time. The median leaves out a round with cold caches.
-        let window = Window {
-            warm_up: Duration::ZERO,
-            measured,
-        };
-        let cpu_before = self.cluster.cpu_time()?;
-        let mut sample = measure(clients, window).await?;
-        if writes {
-            sleep(APPLY_TIME).await;
-        }
-
-        let cpu = self.cluster.cpu_time()? - cpu_before;
-        let operations = sample.successes;
-        sample.cluster_cpu_us =
-            (operations > 0).then(|| cpu.as_micros() as f64 / operations as f64);
-
-        self.check_audited(operations)?;
+        let sample = self.cluster.measure(clients, measured, writes).await?;
+        self.check_audited(sample.successes)?;
         Ok(sample)
     }
 

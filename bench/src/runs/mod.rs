@@ -1,5 +1,6 @@
 //! The benchmarks, one per module.
 
+pub mod acme;
 pub mod compare;
 pub mod crl;
 pub mod database;

@@ -24,7 +24,7 @@ impl Ratio {
     }
 
     /// Returns the ratio of the first sample to the best other one.
-    fn compute(self, samples: &[Sample]) -> Option<f64> {
+    pub fn compute(self, samples: &[Sample]) -> Option<f64> {
         let mut scores = samples.iter().map(|sample| match self {
             Self::Rate => Some(sample.rate),
             Self::Cpu => sample.cluster_cpu_us.map(f64::recip),
