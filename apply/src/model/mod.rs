@@ -1,5 +1,6 @@
 //! The objects of a configuration: their types, addresses and values. It performs no I/O.
 
+pub(crate) mod acme;
 pub(crate) mod address;
 pub(crate) mod audit_record;
 pub(crate) mod issuer;

@@ -8,6 +8,7 @@ use tenure_backends::fields::{Field, FieldKind};
 use tenure_core::hcl::Item;
 
 use super::{
+    acme,
     address::{Address, join},
     issuer, mfa,
     names::{auth_mount, named_in_templates, role_of_alias},
@@ -293,6 +294,11 @@ impl Object {
 
         let signer = issuer::signer(self).map(|path| (issuer::GENERATE, path.to_owned()));
         let mut paths = Vec::from_iter(signer);
+
+        if acme::is_config(address) && values.contains_key("enabled") {
+            let fallback = ("base_url", join(&address.mount, acme::CLUSTER_CONFIG));
+            paths.extend((!values.contains_key("base_url")).then_some(fallback));
+        }
 
         // A literal role ID does not keep its role from being pruned.
         let names_role = self

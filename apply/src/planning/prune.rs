@@ -18,6 +18,7 @@ use super::{
 use crate::{
     error::{Error, Result},
     model::{
+        acme,
         address::{Address, join},
         issuer,
         object::Objects,
@@ -86,6 +87,9 @@ pub(crate) fn undeclared(
             if values.contains_key("disabled") {
                 keep("it stays disabled until a file declares it");
             }
+        } else if acme::is_config(address) {
+            // The settings cannot be deleted, but their defaults disable ACME.
+            values.clear();
         } else if !address.r#type.can_delete
             || is_default
             || address.is_default_identity_key()

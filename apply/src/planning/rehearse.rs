@@ -14,6 +14,7 @@ use zeroize::Zeroizing;
 use crate::{
     error::{Error, Result, printable},
     model::{
+        acme,
         address::{Address, join},
         issuer::{AMBIGUOUS_BUNDLE, BUNDLE, GENERATE},
         names::Names,
@@ -170,7 +171,10 @@ impl Rehearser {
         let writes = creation_writes(address, body)
             .into_iter()
             .map(|(suffix, body)| (join(&path, suffix), body.to_string()));
-        let writes: Vec<_> = writes.collect();
+        // The cluster may have the URL that ACME needs.
+        let url = || (acme::CLUSTER_CONFIG.into(), r#"{"path":"http://a"}"#.into());
+        let earlier = acme::is_config(address).then(url);
+        let writes: Vec<_> = earlier.into_iter().chain(writes).collect();
         let writes = writes
             .iter()
             .map(|(path, body)| (path.as_str(), body.as_str()));

@@ -142,7 +142,8 @@ impl KeptRestrictions {
     /// Leaves on entities and their aliases the policies and metadata that restrict them.
     pub fn add_entities(&mut self, resets: &mut [Reset<'_>], finder: &RestrictionFinder<'_>) {
         let mut by_entity = BTreeMap::new();
-        for reset in resets {
+        let is_identity = |one: &&mut Reset<'_>| one.stored.address.kind() != Kind::Plain;
+        for reset in resets.iter_mut().filter(is_identity) {
             let address = &reset.stored.address;
             let entity = address.owner().unwrap_or_else(|| address.clone());
             let (_, parts) = by_entity

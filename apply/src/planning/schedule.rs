@@ -17,6 +17,7 @@ use crate::{
     error::{Error, Result},
     limits::{ORDER_STEPS_MAX, REJECTED_STATES_MAX},
     model::{
+        acme::{self, Exposure},
         address::{Address, affects_access},
         schema::Kind,
         system::{MEMBER_ENTITIES, MEMBER_GROUPS},
@@ -175,9 +176,23 @@ fn phase(change: &Change, direction: Direction, callers: &BTreeSet<String>) -> P
         _ if change.before.is_none() && Role::for_address(address) == Some(Role::Login) => {
             Phase::NewLogins
         }
+        _ if acme::is_config(address) => acme_phase(change),
         _ if address.kind() == Kind::Namespace => Phase::Namespaces,
         _ if order::is_quota(address) => Phase::Quotas,
         _ => Phase::Writes,
+    }
+}
+
+/// ACME clients lose a role before it changes, and gain one only afterwards.
+fn acme_phase(change: &Change) -> Phase {
+    let before = change.before.as_ref();
+    let old = before.map_or_default(|stored| Exposure::new(&stored.values));
+    let new = Exposure::new(&change.after);
+
+    if old.exceeds(&new) && !new.exceeds(&old) {
+        Phase::Losses
+    } else {
+        Phase::NewLogins
     }
 }
 

@@ -278,6 +278,13 @@ impl Snapshot {
         }
     }
 
+    /// Returns whether the caller's policies denied the read of a path.
+    pub fn is_denied(&self, path: &str) -> bool {
+        let request = format!("read {}{path} ", self.namespace);
+        let mut denied = self.denied.iter();
+        denied.any(|error| error.to_string().contains(&request))
+    }
+
     /// Fails unless the caller could read everything, which `purpose` requires.
     pub fn require_complete(&self, purpose: &str) -> Result<()> {
         let mut errors = Error::default();

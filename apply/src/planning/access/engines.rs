@@ -3,7 +3,7 @@
 
 use tenure_backends::fields::Field;
 
-use super::{Effect, report::Line};
+use super::{Effect, acme, report::Line};
 use crate::{
     model::{
         address::auth_method,
@@ -51,7 +51,8 @@ pub(super) fn changed(change: &Change) -> Option<(String, Line)> {
         (Some(before), Some(_)) => {
             let fields = change
                 .changed_fields()
-                .filter(|field| !is_harmless(field, &before.values, &change.after));
+                .filter(|field| !is_harmless(field, &before.values, &change.after))
+                .filter(|field| !acme::is_modelled(change, field.name));
             let mut causes = Vec::from_iter(fields.map(|field| field.name));
             if change.is_resent || change.secrets().next().is_some() {
                 causes.push("its write-only fields");

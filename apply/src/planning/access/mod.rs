@@ -6,6 +6,7 @@
 //!                                                           └▶ who and what
 //! ```
 
+mod acme;
 mod admission;
 mod bars;
 mod bindings;

@@ -24,7 +24,8 @@ use crate::{
 pub struct AccessReview {
     /// The namespaces whose principals were evaluated. The root is an empty string.
     pub namespaces: Vec<String>,
-    /// The rules that apply to new logins, sorted by namespace and principal.
+    /// The rules that apply to new logins, sorted by namespace and principal. Any rows of ACME
+    /// clients come first.
     pub access: Vec<Access>,
     /// The rules that apply to existing service tokens, or `None` if those cannot be listed.
     pub tokens: Option<Vec<Access>>,
@@ -77,7 +78,7 @@ impl AccessReview {
 }
 
 /// What one rule allows one principal to do.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Access {
     /// The namespace of the principal, its policies and the rule. The root is an empty string.
     pub namespace: String,
@@ -102,7 +103,7 @@ pub struct Access {
     pub through: Vec<String>,
     /// What limits the access, or what it depends on.
     pub conditions: Vec<String>,
-    /// Whether the logins need a one-time code. `None` for existing tokens.
+    /// Whether the logins need a one-time code. `None` for existing tokens and ACME clients.
     pub mfa: Option<SecondFactor>,
 }
 

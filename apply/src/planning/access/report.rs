@@ -8,10 +8,10 @@ use tenure_core::{
 };
 
 use super::{
-    Effect, bars, bindings, compare::Comparison, engine::Engine, engines, links::NewLinks, mfa,
-    unify::placeholders, world::World,
+    Effect, acme, bars, bindings, compare::Comparison, engine::Engine, engines, links::NewLinks,
+    mfa, unify::placeholders, world::World,
 };
-use crate::model::address::affects_access;
+use crate::model::{acme::CLIENTS, address::affects_access};
 
 /// The lines of each principal, by its label.
 pub(super) type Lines = BTreeMap<String, BTreeSet<Line>>;
@@ -134,6 +134,9 @@ impl Engine<'_> {
         {
             lines.entry(label).or_default().insert(line);
         }
+
+        let acme_lines = self.changes.iter().flat_map(|one| acme::changed(one, self));
+        lines.insert(CLIENTS.to_owned(), acme_lines.collect());
 
         comparison.add_reaching_rules(&mut lines);
         NewLinks::report_tokens(&comparison, &mut lines);

@@ -3,6 +3,7 @@
 //! Each namespace is evaluated on its own, because a token has only its own namespace's policies.
 //! Arguments are relative to the selected namespace, and the paths in a report start at the root.
 
+mod acme;
 mod child_tokens;
 mod children;
 mod path;

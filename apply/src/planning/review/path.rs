@@ -8,7 +8,7 @@ use tenure_core::{
     types::Path,
 };
 
-use super::{NamespaceConfig, Scope, Walk};
+use super::{NamespaceConfig, Scope, Walk, acme};
 use crate::{
     error::{Error, Result, printable},
     model::{
@@ -17,7 +17,10 @@ use crate::{
         schema::{KV_SECRET_ROUTES, Mounts},
     },
     planning::access::{self, AccessReview, Engine, PathQuery},
-    reading::cluster::Cluster,
+    reading::{
+        api::Api,
+        cluster::{Cluster, InNamespace},
+    },
 };
 
 /// The mounts that every namespace has, and that [`Mounts`] leaves out.
@@ -61,7 +64,17 @@ pub async fn who(cluster: &dyn Cluster, path: &str, scope: Scope) -> Result<Acce
         .iter()
         .find_map(|config| move_hint(config, &pattern));
 
+    let mut clients = AccessReview::default();
+    for config in &configs {
+        let cluster = InNamespace::new(cluster, config.path());
+        let local = local_pattern(&pattern, config.path()).unwrap_or("*");
+        let paths = api_paths(local, &config.mounts);
+        acme::add_clients(Api(&cluster), config, &paths[0], &mut clients).await?;
+    }
+
     let mut review = AccessReview::combine(evaluate(above, configs, &pattern));
+    review.access.splice(..0, clients.access);
+    review.incomplete.extend(clients.incomplete);
     review.warnings.extend(hint);
     review.warnings.extend(move_hint);
     review.warnings.extend(warning);

@@ -18,7 +18,8 @@ use crate::{
 
 const HELP: &str = "Exits 0 if the answer is complete, 2 if it is incomplete, and 1 on error. A complete \
      answer needs list and read on all auth methods, policies, entities, groups and identity/mfa/*, list \
-     and sudo on auth/token/accessors, and read on auth/token/lookup-self. \
+     and sudo on auth/token/accessors, and read on auth/token/lookup-self. For a path that issues \
+     certificates, it also needs read on the mount's config/acme. \
      With namespaces, these permissions are needed in each one that is evaluated.";
 
 /// The exit code of an incomplete answer.

@@ -1,6 +1,7 @@
 //! `tenure plan`, `apply` and `export`.
 
 mod access;
+mod acme;
 mod concurrency;
 mod empty_answers;
 mod errors;
