@@ -214,7 +214,13 @@ impl Contents<'_> {
         );
         self.report("issuers/", finding).await;
 
-        for protocol in ["acme", "cmp", "est", "scep"] {
+        let acme = format!("{}config/acme", self.mount.path);
+        let problem = "ACME settings, accounts and bindings are not copied.";
+        let remedy =
+            "Write config/acme in Tenure with a role, and have each client register again.";
+        leftovers::report_enabled(self.migration, &acme, problem, remedy).await;
+
+        for protocol in ["cmp", "est", "scep"] {
             let path = format!("{}config/{protocol}", self.mount.path);
             let problem = format!("Tenure has no {} server.", protocol.to_uppercase());
             let remedy =

@@ -162,6 +162,8 @@ def check_overwrite_and_leftovers(migrate: Migrate, source: DevServer, target: D
     same(target.request("GET", "secret/metadata/config")[0], 404)
     same(report.paths("differs", "deleted on the source"), {"transit/keys/daily"})
     same({"pki/config/acme", "sys/config/auditing/request-headers/x-ticket"} - report.paths("not_copied"), set())
+    same(report.paths("not_copied", "ACME settings"), {"pki/config/acme"})
+    same(data(target, "pki/config/acme")["enabled"], False)
     migrate.run("-overwrite")
 
 
