@@ -55,5 +55,6 @@ pub use other_case::{SpellingSearch, find_enforced_spelling, fold_case};
 pub use resolve::ResolvedEntity;
 pub(crate) use resolve::{ResolutionId, resolve_token_entity};
 pub(crate) use restore::correct_entities;
+pub use restore::ended_entities;
 pub(crate) use table::check_name;
 pub use table::{EntityLookup, RecordPage, find, list, read};

@@ -43,6 +43,25 @@ pub(crate) fn correct_entities(
     })
 }
 
+/// Returns the IDs of the enabled entities of the states' namespace that the snapshot lacks, or has
+/// as disabled.
+///
+/// # Errors
+/// A state cannot be read.
+pub fn ended_entities(states: States<'_>) -> Result<Vec<EntityId>, RequestError> {
+    let mut ended = Vec::new();
+    states.for_each_difference::<Entities>(&[], |difference| {
+        let live = difference.live()?.filter(|live| !live.value.disabled);
+        for id in live.iter().flat_map(|live| all_ids(&live.value)) {
+            if read_or_merged(states.snapshot, id)?.is_none_or(|saved| saved.disabled) {
+                ended.push(id);
+            }
+        }
+        Ok(())
+    })?;
+    Ok(ended)
+}
+
 /// Carries over a bar. A bar does not deny a login whose alias returns, so its entity is disabled
 /// instead, or has the enforcements that it had in the snapshot, including those of its own bar.
 fn keep_barred(

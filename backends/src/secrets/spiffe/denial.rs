@@ -3,6 +3,7 @@
 
 use serde_json::{Value, json};
 use tenure_core::{
+    identity::ended_entities,
     request_error::RequestError,
     state::Urgency,
     token::ErrorKind,
@@ -17,6 +18,7 @@ use crate::{
     limits::SPIFFE_DENIED_NAMES_MAX,
     records::Record,
     request::{Request, Scope},
+    restore::MountRestore,
 };
 
 const PAGE_DENIALS: usize = 1_000;
@@ -159,11 +161,38 @@ pub(super) fn deny_entities(
         return Ok(());
     }
 
+    append_entities(request, &mut trust, ids)?;
+    trust.publish(request)
+}
+
+/// Denies the identities of the entities that a restore removes or disables. It continues the live
+/// list.
+pub(super) fn deny_ended_entities(mount: &mut MountRestore<'_, '_>) -> Result<(), RequestError> {
+    let mut trust = Trust::load(&mount.live)?;
+    if trust.sequence == 0 {
+        return Ok(());
+    }
+    let ids = ended_entities(mount.states())?;
+    if ids.is_empty() {
+        return Ok(());
+    }
+
+    mount.write(|snapshot| {
+        append_entities(snapshot, &mut trust, &ids)?;
+        trust.save(snapshot)
+    })
+}
+
+fn append_entities(
+    request: &mut Request<'_>,
+    trust: &mut Trust,
+    ids: &[EntityId],
+) -> Result<(), RequestError> {
     let kept_ms = trust.denial_ms(request.context.now);
     for id in ids {
-        append(request, &mut trust, id.to_string(), Some(kept_ms))?;
+        append(request, trust, id.to_string(), Some(kept_ms))?;
     }
-    trust.publish(request)
+    Ok(())
 }
 
 /// Deletes the expired entries of one page. Watchers forget them on their own.

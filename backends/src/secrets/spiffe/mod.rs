@@ -93,5 +93,6 @@ fn restore(mount: &mut MountRestore<'_, '_>) -> Result<(), RequestError> {
     })?;
     mount.keep_all_live::<trust::Trust>()?;
     mount.keep_all_live::<denial::Denial>()?;
-    mount.keep_all_live::<denial::DeniedName>()
+    mount.keep_all_live::<denial::DeniedName>()?;
+    denial::deny_ended_entities(mount)
 }

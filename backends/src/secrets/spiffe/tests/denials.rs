@@ -204,6 +204,40 @@ fn restore_keeps_the_live_authorities_denials_and_sequence() {
 }
 
 #[test]
+fn restore_denies_the_entities_that_it_removes_or_disables() {
+    let mut fixture = Fixture::new();
+    fixture.log_in("stock");
+    fixture.log_in("billing");
+    fixture.write("identity/entity/name/billing", json!({"disabled": true}));
+    let snapshot = fixture.cluster.store.clone();
+
+    fixture.write("identity/entity/name/billing", json!({"disabled": false}));
+    let [kept, disabled, removed] = ["stock", "billing", "orders"].map(|name| {
+        let token = fixture.log_in(name);
+        fixture.x509(&token)
+    });
+    fixture.write(
+        "identity/entity/name/stock",
+        json!({"metadata": {"a": "b"}}),
+    );
+    fixture.cluster.restore(&snapshot);
+
+    let trust = fixture.trust();
+    let is_denied = |identity: Value| {
+        list(&trust["denials"]).iter().any(|denial| {
+            denial["id"] == identity["entity_id"]
+                && denial["before"].as_u64() > identity["sequence"].as_u64()
+                && denial["before"].as_u64() <= trust["sequence"].as_u64()
+                && denial["expires"].as_u64() > identity["expiration"].as_u64()
+        })
+    };
+    assert_eq!(
+        [kept, disabled, removed].map(is_denied),
+        [false, true, true]
+    );
+}
+
+#[test]
 fn deleted_mount_returns_from_a_restore_with_new_authorities() {
     let mut fixture = Fixture::new();
     let orders = fixture.log_in("orders");
