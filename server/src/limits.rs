@@ -243,7 +243,10 @@ pub const ACME_MOUNT_CHALLENGES_MAX: usize = 16;
 pub const ACME_ACCOUNT_CHALLENGES_MAX: usize = 4;
 /// Maximum number of ACME challenges that run or wait. It leaves request slots for other writes.
 pub const ACME_CHALLENGES_WAITING_MAX: usize = 512;
-/// Time limit for validating an ACME challenge. Clients wait for 30 seconds or more.
+/// How long an ACME challenge waits for its turn. With its validation, it must fit in the 30 seconds
+/// after which some clients give up.
+pub const ACME_CHALLENGE_WAIT_MS_MAX: u64 = 15_000;
+/// Time limit for validating an ACME challenge.
 pub const ACME_CHALLENGE_MS_MAX: u64 = 10_000;
 /// Timeout of one DNS query of a challenge, after which it is sent again.
 pub const ACME_DNS_QUERY_MS_MAX: u64 = 2_000;
@@ -580,5 +583,29 @@ mod tests {
                 "docs/reference/limits.md has no row {row}"
             );
         }
+    }
+
+    #[test]
+    fn documented_acme_limits_match_constants() {
+        let page = include_str!("../../docs/reference/acme.md");
+        let (_, section) = page.split_once("## Limits").unwrap();
+        let limits = section.lines().filter_map(|line| {
+            let (_, limit) = line.strip_suffix(" |")?.rsplit_once(" | ")?;
+            Some(limit)
+        });
+
+        let expected = [
+            grouped(ACME_CHALLENGES_MAX),
+            grouped(ACME_MOUNT_CHALLENGES_MAX),
+            grouped(ACME_ACCOUNT_CHALLENGES_MAX),
+            grouped(ACME_CHALLENGES_WAITING_MAX),
+            format!("{} s", ACME_CHALLENGE_WAIT_MS_MAX / 1_000),
+            format!("{} s", ACME_CHALLENGE_MS_MAX / 1_000),
+            grouped(ACME_REDIRECTS_MAX),
+            grouped(ACME_ADDRESSES_MAX),
+            format!("{} KiB", ACME_RESPONSE_BYTES_MAX >> 10),
+            grouped(ACME_NONCES_MAX.try_into().unwrap()),
+        ];
+        assert_eq!(Vec::from_iter(limits.skip(1)), expected);
     }
 }

@@ -134,6 +134,6 @@ impl Preemptible for Waiter {
     }
 }
 
-fn overloaded(message: &str) -> Error {
+pub(super) fn overloaded(message: &str) -> Error {
     Error::new(Code::ResourceExhausted, "OVERLOADED", message)
 }

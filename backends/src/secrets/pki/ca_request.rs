@@ -65,7 +65,7 @@ pub(super) fn subject(
     mut names: Names,
     extensions: &mut ExtensionList,
 ) -> Result<Vec<u8>, RequestError> {
-    names.complete(super::names::includes_common_name(request)?)?;
+    names.complete(request)?;
 
     let [
         country,

@@ -292,7 +292,7 @@ impl Leaf<'_> {
         if let Some(csr) = csr {
             self.take_from_csr(&mut names, csr)?;
         }
-        names.complete(names::includes_common_name(request)?)?;
+        names.complete(request)?;
         NameRules::for_caller(request, self.role).check(&names)?;
         Ok(names)
     }

@@ -69,11 +69,6 @@ pub(super) const FIELDS: &[Field] = &[
     SERIAL_NUMBER,
 ];
 
-/// Returns whether the request wants its common name among the SANs.
-pub(super) fn includes_common_name(request: &Request<'_>) -> Result<bool, RequestError> {
-    Ok(!request.boolean(&EXCLUDE_CN)?.unwrap_or(false))
-}
-
 /// An otherName SAN with a UTF-8 value.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct OtherName {
@@ -299,8 +294,8 @@ impl Names {
     }
 
     /// Checks the limits. Then adds the common name to the SANs, if it is a host name or e-mail
-    /// address and `includes_common_name` is set.
-    pub fn complete(&mut self, includes_common_name: bool) -> Result<(), RequestError> {
+    /// address and the request does not exclude it.
+    pub fn complete(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
         let alt = &mut self.alt;
         let texts = [&self.user_ids, &alt.dns, &alt.emails, &alt.uris];
         let count = texts.iter().map(|list| list.len()).sum::<usize>();
@@ -322,7 +317,9 @@ impl Names {
             )));
         }
 
-        if includes_common_name && let Some(name) = host_or_email(&self.common_name) {
+        if !request.boolean(&EXCLUDE_CN)?.unwrap_or(false)
+            && let Some(name) = host_or_email(&self.common_name)
+        {
             if name.contains('@') {
                 alt.emails.insert(0, name)
             } else {

@@ -43,7 +43,7 @@ async fn account_mount_and_node_each_have_a_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn challenge_waits_for_a_turn_until_its_deadline() {
+async fn challenge_waits_for_a_turn_but_not_until_its_client_gives_up() {
     let (queue, context, mut running) = (ChallengeQueue::new(), client(0), Vec::new());
     let mount = MountId::issue(&mut TestRandom::new(1));
     start_all(&queue, (mount, 0), &mut running);
@@ -54,7 +54,7 @@ async fn challenge_waits_for_a_turn_until_its_deadline() {
     let _turn = next.await.ok().unwrap();
 
     let late = queue.wait(mount, "0", &context).await;
-    assert_eq!(late.err().unwrap().code, tonic::Code::DeadlineExceeded);
+    assert_eq!(late.err().unwrap().reason, "OVERLOADED");
 }
 
 #[tokio::test]

@@ -11,7 +11,8 @@ use super::{
     message::WebKey,
     payload,
     problem::{
-        ACCOUNT_DOES_NOT_EXIST, BINDING_REQUIRED, MALFORMED, Problem, RATE_LIMITED, UNAUTHORIZED,
+        ACCOUNT_DOES_NOT_EXIST, ACCOUNT_ENDED, BINDING_REQUIRED, MALFORMED, Problem, RATE_LIMITED,
+        UNAUTHORIZED,
     },
     signed::{Signed, Signer, Summary},
 };
@@ -110,7 +111,7 @@ impl Account {
     fn check_status(&self) -> Result<(), Problem> {
         match self.status.as_str() {
             VALID => Ok(()),
-            status => Err(UNAUTHORIZED.because(format!("the account is {status}"))),
+            status => Err(ACCOUNT_ENDED.because(format!("the account is {status}"))),
         }
     }
 
@@ -209,7 +210,7 @@ pub(super) fn update(
     }
 
     let mut account = stored.clone();
-    if payload::deactivates(&signed.payload)? {
+    if signed.payload["status"] == DEACTIVATED {
         account.set_status(request, DEACTIVATED);
     } else if let Some(contacts) = payload::contacts(&signed.payload)? {
         account.contacts = contacts;

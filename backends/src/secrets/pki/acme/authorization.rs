@@ -7,7 +7,6 @@ use tenure_core::request_error::RequestError;
 use super::{
     directory::{Directory, json_response},
     order::Order,
-    payload,
     problem::{self, NOT_FOUND, Problem},
     signed::{Signed, Summary},
 };
@@ -204,7 +203,7 @@ pub(super) fn update(
     let expires = format_time(order.expires);
     let authorization = find(&mut order, id)?;
 
-    let deactivates = payload::deactivates(&signed.payload)?
+    let deactivates = signed.payload["status"] == Status::Deactivated.name()
         && matches!(authorization.status(), Status::Pending | Status::Valid);
     authorization.is_deactivated |= deactivates;
 

@@ -204,11 +204,15 @@ pub(super) fn finalize(
 pub(super) fn download(
     request: &mut Request<'_>,
     signed: &Signed,
-    _: &mut Summary,
+    summary: &mut Summary,
 ) -> Result<RawBody, Problem> {
     let order = Order::load(request, signed, request.segment("order"))?;
     let stored = request.get::<StoredCertificate>(&order.serial)?;
     let stored = stored.ok_or_else(|| NOT_FOUND.because("the order has no certificate"))?;
+
+    // A failover can lose the record of the finalization's response.
+    summary.insert("names".to_owned(), json!(order.names()));
+    summary.insert("serial_number".to_owned(), order.serial.into());
 
     let mut chain = vec![stored.der];
     if let Some(issuer) = request.get::<Issuer>(&stored.issuer_id)? {

@@ -17,7 +17,6 @@ pub(crate) fn verify_request(body: &[u8]) -> Option<Value> {
 pub(crate) fn order_names(object: &Value) -> Option<Vec<String>> {
     black_box((
         payload::contacts(object).is_ok(),
-        payload::deactivates(object).is_ok(),
         payload::check_reason(object).is_ok(),
         payload::bytes(object, "csr").is_ok(),
         payload::text(object, "replaces")

@@ -122,17 +122,12 @@ impl Order {
         }
     }
 
-    /// Returns the ID of the authorization with this index.
-    pub fn authorization_id(&self, index: usize) -> String {
-        format!("{}.{index}", self.id)
-    }
-
     pub fn to_response(&self, http_status: u16, directory: &Directory) -> RawBody {
         let location = directory.url(&format!("order/{}", self.id));
         let identifiers = self.authorizations.iter();
         let identifiers = identifiers.map(|one| json!({"type": "dns", "value": one.name}));
         let authorizations = (0..self.authorizations.len())
-            .map(|index| directory.url(&format!("authorization/{}", self.authorization_id(index))));
+            .map(|index| directory.url(&format!("authorization/{}.{index}", self.id)));
 
         let mut object = json!({
             "status": self.status(),
@@ -171,7 +166,7 @@ pub(super) fn create(
         CertificateId::parse(replaces)?;
     }
 
-    // The client learns of a problem before it sets up any challenge.
+    // The client learns of a problem with the role or the issuer before it sets up any challenge.
     Issuance::prepare(request, &signed.directory, &names)?.leaf(request)?;
 
     let mut activity = Activity::load(request, account)?;

@@ -27,16 +27,6 @@ pub(super) fn bytes(payload: &Value, name: &str) -> Result<Vec<u8>, Problem> {
     bytes.ok_or_else(|| MALFORMED.because(format!("{name}: must be DER in base64url")))
 }
 
-/// Returns whether the payload deactivates its resource. Clients can send back any other status
-/// that they have read.
-pub(super) fn deactivates(payload: &Value) -> Result<bool, Problem> {
-    match text(payload, "status")? {
-        "deactivated" => Ok(true),
-        "" | "valid" | "pending" => Ok(false),
-        _ => Err(MALFORMED.because("status: can only be changed to deactivated")),
-    }
-}
-
 /// Returns an account's contacts, if the payload sets them.
 pub(super) fn contacts(payload: &Value) -> Result<Option<Vec<String>>, Problem> {
     let contacts = match &payload["contact"] {
@@ -109,8 +99,9 @@ fn problem_of_name(name: &str) -> Option<&'static str> {
 
     if !syntax::is_host(name) || host.contains('*') || last_label.is_empty() {
         Some("must be a host name in ASCII without a final dot, and can start with \"*.\"")
-    } else if last_label.bytes().all(|byte| byte.is_ascii_digit()) {
-        Some("must not be an IP address")
+    } else if last_label.starts_with(|first: char| first.is_ascii_digit()) {
+        // A URL can spell an address in many ways, such as 0x0a000001.
+        Some("must not be an IP address, or have a last label that starts with a digit")
     } else if last_label.eq_ignore_ascii_case("localhost") {
         Some("must not be localhost, which is another host for every client")
     } else {

@@ -13,6 +13,7 @@ const RETRY_SECONDS: u32 = 5;
 pub(super) struct ProblemKind(pub &'static str, u16);
 
 pub(super) const ACCOUNT_DOES_NOT_EXIST: ProblemKind = ProblemKind("accountDoesNotExist", 400);
+pub(super) const ACCOUNT_ENDED: ProblemKind = ProblemKind("unauthorized", 401);
 pub(super) const ALREADY_REVOKED: ProblemKind = ProblemKind("alreadyRevoked", 400);
 pub(super) const BAD_CSR: ProblemKind = ProblemKind("badCSR", 400);
 pub(super) const BAD_NONCE: ProblemKind = ProblemKind("badNonce", 400);

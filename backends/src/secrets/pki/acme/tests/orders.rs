@@ -46,6 +46,7 @@ fn order_accepts_only_host_names_that_the_role_allows() {
         "localhost",
         "a.LocalHost",
         "10.0.0.1",
+        "10.0.0.0x1",
         "a.test.",
         "a*.b.test",
         "*.*.test",
@@ -136,11 +137,10 @@ fn certificate_has_only_the_proven_names() {
         "orderNotReady"
     );
 
-    let chain = server
-        .fetch(&client, text(&finalized.json["certificate"]))
-        .raw
-        .body;
-    let der = pem::parse(chain).unwrap().into_contents();
+    let download = server.fetch(&client, text(&finalized.json["certificate"]));
+    let with_role = merged(download.summary(), &json!({"role": "web"}));
+    assert_eq!(with_role, finalized.summary());
+    let der = pem::parse(download.raw.body).unwrap().into_contents();
     let issued = Issued { der, owner };
     assert_eq!(issued.names(), ["www.shop.test", "*.eu.shop.test"]);
     assert_eq!(issued.fields().subject.to_string(), "CN=www.shop.test");
