@@ -11,8 +11,8 @@ use std::{
 use tenure_tests::Random;
 
 use self::targets::{
-    Target, agent_parsers, backend_parsers, config_parsers, core_parsers, field_parsers,
-    server_parsers,
+    Target, acme_parsers, agent_parsers, backend_parsers, config_parsers, core_parsers,
+    field_parsers, server_parsers,
 };
 
 /// Maximum input length.
@@ -31,6 +31,11 @@ fn core_targets_pass_on_seeds_and_mutations() {
 fn backend_targets_pass_on_seeds_and_mutations() {
     // Most of these verify a signature for each input.
     run(backend_parsers::TARGETS, 500);
+}
+
+#[test]
+fn acme_targets_pass_on_seeds_and_mutations() {
+    run(acme_parsers::TARGETS, 2_000);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The fuzz targets. Each accepts arbitrary bytes, must not panic, and asserts further properties.
 //! None may use the network, start a process or access a path that its input names.
 
+pub mod acme_parsers;
 pub mod agent_parsers;
 pub mod audit_parsers;
 pub mod backend_parsers;
@@ -15,6 +16,7 @@ pub type Target = (&'static str, fn(&[u8]));
 /// Returns every target.
 pub fn all() -> impl Iterator<Item = Target> {
     let tables = [
+        acme_parsers::TARGETS,
         agent_parsers::TARGETS,
         audit_parsers::TARGETS,
         backend_parsers::TARGETS,
