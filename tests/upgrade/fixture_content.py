@@ -11,6 +11,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
+from acme_account import ORIGIN, Account, new_csr, txt_server
 from launcher import check
 from nodes import Node, wait_for
 
@@ -65,6 +66,11 @@ class Recorder:
         entry: dict[str, Any] = {"method": method, "path": path, "body": body, "token": token}
         entry |= {"headers": headers, "status": status, "response": response}
         self.checks.append({key: value for key, value in entry.items() if value is not None})
+
+    def expect_signed(self, account: Account, url: str, payload: Any = None, **expected: Any) -> None:
+        """Like `expect`, for an ACME request. The test signs it with a new nonce."""
+        self.expect("POST", url.removeprefix(ORIGIN), payload, **expected)
+        self.checks[-1]["jws"] = account.signing(url)
 
     def read(
         self, path: str, token: str | None = None, method: str = "GET", body: Any = None
@@ -743,6 +749,7 @@ def write_version_10(r: Recorder) -> None:
     r.expect("POST", "transit/keys/imported/rotate", {}, status=400)
 
     write_spiffe(r)
+    write_acme(r)
 
 
 def write_spiffe(r: Recorder) -> None:
@@ -770,6 +777,40 @@ def write_spiffe(r: Recorder) -> None:
     r.expect("POST", "spiffe/role/app/mintx509", {}, token=tokens["orders"], response=minted)
     r.expect("POST", "spiffe/role/app/mintjwt", {"audience": "stock"}, token=tokens["orders"])
     r.expect("POST", "spiffe/role/app/mintx509", {}, token=tokens["denied"], status=403)
+
+
+def write_acme(r: Recorder) -> None:
+    """Writes a bound ACME account with a certificate and a ready order, a deactivated one, and an unused binding."""
+    r.write("sys/mounts/web-ca", {"type": "pki"})
+    root = {"common_name": "Web", "key_type": "ec", "not_after": "2099-01-01T00:00:00Z"}
+    r.write("web-ca/root/generate/internal", root)
+    r.write("web-ca/roles/web", {"allowed_domains": "shop.test", "allow_subdomains": True, "key_type": "any"})
+    config = {"enabled": True, "base_url": f"{ORIGIN}web-ca", "default_directory_policy": "role:web", "max_ttl": "48h"}
+    config |= {"allowed_roles": "web", "challenge_excluded_ip_ranges": "10.9.0.0/16"}
+
+    owner, leaver, later = (Account(r.node, "web-ca/acme") for _ in range(3))
+    txt_values: list[str] = []
+    with txt_server(txt_values) as resolver:
+        r.store("web-ca/config/acme", config | {"dns_resolver": resolver})
+        for account in (owner, leaver):
+            account.register(r.write("web-ca/acme/new-eab")["data"])
+        finished, ready = (owner.order(name, txt_values) for name in ("www.shop.test", "api.shop.test"))
+    order, _ = owner.post(f"{finished}/finalize", {"csr": new_csr("www.shop.test")})
+    leaver.post(leaver.url, {"status": "deactivated"})
+    unused = r.write("web-ca/acme/new-eab")["data"]
+
+    for path in ("acme/mgmt/account/keyid", "eab", "certs/detailed"):
+        r.read(f"web-ca/{path}", method="LIST")
+    r.expect_signed(owner, finished, response=order)
+    (authorization,) = order["authorizations"]
+    r.expect_signed(owner, authorization, response=owner.post(authorization)[0])
+    r.expect_signed(owner, f"{ready}/finalize", {"csr": new_csr("api.shop.test")}, response={"status": "valid"})
+    r.expect_signed(leaver, leaver.url, status=401)
+    r.expect_signed(later, *later.registration(unused), status=201)
+
+    chain, _ = owner.post(order["certificate"])
+    leaf = "".join(chain.split("-----")[2].split()).translate(str.maketrans("+/", "-_", "="))
+    r.expect_signed(owner, f"{ORIGIN}web-ca/acme/revoke-cert", {"certificate": leaf})
 
 
 def write_waiting_deletion(r: Recorder) -> None:

@@ -44,9 +44,16 @@ pub struct HttpResponse {
     pub status: u16,
     pub head: String,
     pub body: String,
+    original_head: String,
 }
 
 impl HttpResponse {
+    /// Returns the first value of a header, in its original case.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        let mut headers = self.original_head.lines().filter_map(|line| line.split_once(": "));
+        headers.find(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+    }
+
     /// Returns the body as JSON, or `null` if it is not valid JSON.
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or(Value::Null)
@@ -288,7 +295,8 @@ impl Http {
             }
             self.fill_buffer().await?;
         };
-        let head = String::from_utf8(head)?.to_lowercase();
+        let original_head = String::from_utf8(head)?;
+        let head = original_head.to_lowercase();
         self.is_closing = head.contains("\r\nconnection: close\r\n");
         let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
         let status = status.ok_or_else(|| format!("no status: {head}"))?;
@@ -299,7 +307,7 @@ impl Http {
             self.fill_buffer().await?;
         }
         let body = self.buffered.drain(..length).collect();
-        Ok(HttpResponse { status, head, body: String::from_utf8(body)? })
+        Ok(HttpResponse { status, head, body: String::from_utf8(body)?, original_head })
     }
 
     async fn fill_buffer(&mut self) -> TestResult {

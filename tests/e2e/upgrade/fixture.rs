@@ -5,7 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use serde_json::Value;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use rcgen::{KeyPair, SigningKey};
+use serde_json::{Value, json};
 use tenure_client::{Health, Secret};
 use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{Keys, ServerCluster, ServerOptions};
@@ -163,7 +166,10 @@ impl Fixture {
             }
             let method = check["method"].as_str().unwrap();
             let target = format!("/v1/{}", check["path"].as_str().unwrap());
-            let body = check.get("body").map(Value::to_string).unwrap_or_default();
+            let mut body = check.get("body").map(Value::to_string).unwrap_or_default();
+            if let Some(jws) = check.get("jws") {
+                body = sign(&mut http, jws, &body).await?;
+            }
             let response = http.send(method, &target, &headers, &body).await?;
             let expected = check.get("response");
             let difference = expected.and_then(|value| difference(value, &response.json(), ""));
@@ -178,6 +184,19 @@ impl Fixture {
         ensure!(failures.is_empty(), "{}", failures.join("\n"));
         Ok(())
     }
+}
+
+/// Returns the body of an ACME request, with a new nonce. `jws` has the Ed25519 key and the header.
+async fn sign(http: &mut Http, jws: &Value, payload: &str) -> TestResult<String> {
+    let response = http.request("GET", jws["nonce_path"].as_str().unwrap(), "").await?;
+    let mut header = jws["header"].clone();
+    header["nonce"] = response.header("replay-nonce").into();
+
+    let [protected, payload] =
+        [header.to_string().as_str(), payload].map(|part| URL_SAFE_NO_PAD.encode(part));
+    let key = KeyPair::from_pem(jws["key"].as_str().unwrap())?;
+    let signature = URL_SAFE_NO_PAD.encode(key.sign(format!("{protected}.{payload}").as_bytes())?);
+    Ok(json!({"protected": protected, "payload": payload, "signature": signature}).to_string())
 }
 
 /// Unseals the only node, and waits until it is active.
