@@ -1,6 +1,7 @@
 //! Tests that run against the endpoint tables of all backends. They cover backend logic only; the
 //! server's tests cover standbys, sealed nodes, gRPC and HTTP.
 
+mod cluster_version;
 mod declarations;
 mod example_engine;
 mod many_policies;

@@ -56,6 +56,7 @@ const WRITES: &[(&str, &str)] = &[
         "kubernetes/roles/NAME",
         r#"{"allowed_kubernetes_namespaces":"a","service_account_name":"a"}"#,
     ),
+    ("pki/config/acme", "{}"),
     ("pki/issuer/default", "{}"),
     ("pki/roles/NAME", "{}"),
     ("!pki/root/generate/internal", r#"{"common_name":"CA","key_type":"ec"}"#),

@@ -6,6 +6,7 @@
 //! A new call fails these tests until it succeeds in a namespace, which may need a line in
 //! `data/arguments.txt`, or is listed in `data/root-only.txt`.
 
+mod acme;
 mod data;
 mod grpc;
 mod openapi;

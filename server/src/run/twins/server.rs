@@ -62,6 +62,7 @@ pub struct Response {
     pub is_success: bool,
     /// The body, and the message of a gRPC error.
     pub text: String,
+    pub headers: HeaderMap,
 }
 
 impl fmt::Display for Response {
@@ -200,6 +201,7 @@ impl Server {
             status: head.status.to_string(),
             is_success: head.status.is_success(),
             text: String::new(),
+            headers: head.headers.clone(),
         };
         response.add_grpc_status(&head.headers);
 

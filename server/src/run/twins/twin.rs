@@ -10,6 +10,7 @@ use tenure_backends::{
 };
 
 use super::{
+    acme,
     data::{self, matches},
     openapi,
     operation::{Arguments, Operation},
@@ -56,6 +57,7 @@ impl<'a> Twin<'a> {
         twin.mount_every_backend().await;
         twin.run_script("content.txt").await;
         twin.import_transit_key().await;
+        acme::add_content(server, &mut twin).await;
         twin.run_script("credentials.txt").await;
         twin
     }
