@@ -16,6 +16,7 @@ macro_rules! scripts {
 }
 
 scripts! {
+    acme: r#"tests/acme/run "$tenure""#,
     ci_tools: r#"tests/ci/run "$timed""#,
     responses: r#"tests/conformance/responses/run "$tenure""#,
     restrictions: r#"tests/conformance/restrictions "$tenure""#,
