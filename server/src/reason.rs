@@ -6,6 +6,8 @@ pub const SEALED: &str = "SEALED";
 pub const NOT_INITIALIZED: &str = "NOT_INITIALIZED";
 /// The cluster has no active node, so the call was not started.
 pub const NO_ACTIVE_NODE: &str = "NO_ACTIVE_NODE";
+/// The active node failed during the call, which may have been applied.
+pub const ACTIVE_NODE_LOST: &str = "ACTIVE_NODE_LOST";
 /// The token is missing, unknown, expired or revoked.
 pub const INVALID_TOKEN: &str = "INVALID_TOKEN";
 /// Nothing is stored at the path.

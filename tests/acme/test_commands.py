@@ -40,14 +40,10 @@ class Scenarios:
             self.assert_valid(certificate, f"*.{NAME}", NAME)
             self.assert_issued_only(certificate)
 
-        def test_next_run_succeeds_after_a_leader_kill_during_validation(self) -> None:
-            # Neither client repeats a request after a 503.
+        def test_order_survives_a_leader_kill_during_validation(self) -> None:
             self.zone.on_query.append(self.cluster.kill_active)
-            with self.assertRaisesRegex(ClientFailed, "the active node was lost"):
-                self.client.issue(NAME)
-
-            self.wait_for_new_leader()
             certificate = self.client.issue(NAME)
+            self.assertEqual(self.zone.on_query, [])
             self.assert_valid(certificate, NAME)
             self.assert_issued_only(certificate)
 

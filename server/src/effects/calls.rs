@@ -87,7 +87,7 @@ pub async fn execute(
         }
         ExternalCall::AcmeNonce(nonce) => ExternalResult::AcmeNonce(drivers.nonces.exchange(nonce)),
         ExternalCall::AcmeChallenge(call) => {
-            let validation = timeout_at(deadline, Box::pin(acme::validate(call))).await;
+            let validation = timeout_at(deadline, acme::validate(call)).await;
             ExternalResult::AcmeChallenge(validation.map_err(|_| Error::deadline(Applied::No))?)
         }
         ExternalCall::WriteIntent(intent) => {

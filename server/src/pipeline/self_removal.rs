@@ -47,7 +47,7 @@ pub(super) async fn forward(
     context: &Context,
 ) -> Result<CallResponse, Status> {
     let sent = forward::send(pipeline, kind, body, context).await;
-    let is_lost = |status: &Status| forward::has_reason(status, &["ACTIVE_NODE_LOST"]);
+    let is_lost = |status: &Status| forward::has_reason(status, &[crate::reason::ACTIVE_NODE_LOST]);
     if !sent.as_ref().is_err_and(is_lost) {
         return sent;
     }

@@ -104,7 +104,7 @@ pub async fn serve(
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     *request.extensions_mut() = extensions;
 
-    let reply = dispatch(Arc::clone(services), request, &mut None).await?;
+    let reply = dispatch(Arc::clone(services), request, false, &mut None).await?;
     match response_from_reply(reply, path) {
         // The remaining names were deleted after the previous page was read.
         Err(error) if is_later_page && error.code == Code::NotFound => {

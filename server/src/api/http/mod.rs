@@ -83,7 +83,8 @@ use crate::{
     audit::IncomingRequest,
     error::Error,
     operations::Refused,
-    pipeline::{CallOptions, ListWindow, RawParameters, is_misrouted},
+    pipeline::{CallOptions, ListWindow, RawParameters, forward::has_reason, is_misrouted},
+    reason::ACTIVE_NODE_LOST,
 };
 
 /// The header for an idempotency key, equivalent to `request_id` in gRPC.
@@ -151,7 +152,7 @@ pub async fn handle_request(services: Arc<Services>, mut request: Request<Body>)
     let is_retry = crate::pipeline::is_retry(request.headers());
     let uri = request.uri().clone();
     let mut pattern = None;
-    let reply = match dispatch(Arc::clone(&services), request, &mut pattern).await {
+    let reply = match dispatch(Arc::clone(&services), request, is_acme, &mut pattern).await {
         Ok(reply) => reply,
         Err(status) => {
             match error::needs_redirect(&status).then(|| redirect_to_active(&services, &uri)) {
@@ -207,6 +208,7 @@ pub fn logical_path(raw: &str) -> String {
 async fn dispatch(
     services: Arc<Services>,
     request: Request<Body>,
+    is_acme: bool,
     pattern: &mut Option<&'static str>,
 ) -> Result<Reply, Status> {
     let (parts, body) = request.into_parts();
@@ -261,14 +263,16 @@ async fn dispatch(
         query,
         bytes,
     };
-    let copy = services
-        .pipeline
-        .may_misroute()
-        .then(|| Box::new(request.clone()));
+    let copy = (is_acme || services.pipeline.may_misroute()).then(|| Box::new(request.clone()));
     match (route_request(&services, request, pattern).await, copy) {
         (Err(status), Some(copy)) if is_misrouted(&status) => {
             services.pipeline.catch_up(&copy.caller.extensions).await?;
             *pattern = None;
+            Box::pin(route_request(&services, *copy, pattern)).await
+        }
+        // Its nonce keeps it from being applied twice. Clients retry after the `badNonce` that the
+        // next active node returns, but not after a 503.
+        (Err(status), Some(copy)) if is_acme && has_reason(&status, &[ACTIVE_NODE_LOST]) => {
             Box::pin(route_request(&services, *copy, pattern)).await
         }
         (result, _) => result,

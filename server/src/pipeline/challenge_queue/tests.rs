@@ -65,14 +65,13 @@ async fn one_client_cannot_fill_the_queue() {
     let mut waiting: Vec<_> = (0..ACME_CHALLENGES_WAITING_MAX)
         .map(|_| Box::pin(unconstrained(queue.wait(mount, "0", &context))))
         .collect();
-    let results: Vec<_> = waiting
-        .iter_mut()
-        .filter_map(FutureExt::now_or_never)
-        .collect();
-    assert!(results.iter().any(|result| {
-        result
-            .as_ref()
-            .is_err_and(|error| error.reason == "OVERLOADED")
-    }));
+    // A challenge that a later one has evicted fails at its second poll.
+    let mut results = Vec::new();
+    for _ in 0..2 {
+        waiting.retain_mut(|one| one.now_or_never().map(|done| results.push(done)).is_none());
+    }
+
+    let running = results.iter().filter(|result| result.is_ok()).count();
+    assert_eq!(running + waiting.len(), ACME_CHALLENGES_WAITING_MAX / 4);
     assert_eq!(start_all(&queue, (mount, 1), &mut Vec::new()), 4);
 }

@@ -91,7 +91,7 @@ impl Authorization {
 
     /// Returns the problem document of a failed attempt.
     pub fn error(&self) -> Option<Value> {
-        (!self.problem.is_empty()).then(|| problem::document(&self.problem, &self.detail))
+        (!self.problem.is_empty()).then(|| problem::document(&self.problem, 400, &self.detail))
     }
 
     fn is_wildcard(&self) -> bool {

@@ -63,8 +63,7 @@ impl ProblemKind {
 
     pub fn to_response(self, detail: &str) -> RawBody {
         let Self(name, status) = self;
-        let mut document = document(name, detail);
-        document["status"] = status.into();
+        let mut document = document(name, status, detail);
         if self == BAD_SIGNATURE_ALGORITHM {
             document["algorithms"] = algorithm_names().into();
         }
@@ -80,8 +79,8 @@ impl ProblemKind {
     }
 }
 
-pub(super) fn document(name: &str, detail: &str) -> Value {
-    json!({"type": format!("urn:ietf:params:acme:error:{name}"), "detail": detail})
+pub(super) fn document(name: &str, status: u16, detail: &str) -> Value {
+    json!({"type": format!("urn:ietf:params:acme:error:{name}"), "status": status, "detail": detail})
 }
 
 /// Returns the problem document for a request that failed outside its endpoint, such as on a sealed
