@@ -31,9 +31,6 @@ pub(super) const REVOKED: &str = "revoked";
 
 const ID_BYTES: usize = 16;
 
-const NEEDS_BINDING: &str = "the account needs an external account binding; an operator can create \
-     one at new-eab in this directory, or change eab_policy in config/acme";
-
 /// An account, stored under its ID. Orders never write it, so that they do not conflict with the
 /// account's other requests.
 #[derive(Clone, prost::Message)]
@@ -119,7 +116,10 @@ impl Account {
     pub(super) fn check_usable(&self, config: &AcmeConfig) -> Result<(), Problem> {
         self.check_status()?;
         if self.binding.is_empty() && config.all_accounts_need_binding() {
-            return Err(BINDING_REQUIRED.because(NEEDS_BINDING));
+            return Err(BINDING_REQUIRED.because(
+                "eab_policy now requires an external account binding, and this account has none; \
+                 delete the client's stored account, and register with a binding from new-eab",
+            ));
         }
         Ok(())
     }
@@ -180,7 +180,10 @@ pub(super) fn create(
         account.binding = binding::spend(request, directory, proof, key)?;
         summary.insert("binding".to_owned(), account.binding.as_str().into());
     } else if directory.config.new_accounts_need_binding() {
-        return Err(BINDING_REQUIRED.because(NEEDS_BINDING));
+        return Err(BINDING_REQUIRED.because(
+            "the account needs an external account binding; an operator can create one at new-eab \
+             in this directory, or change eab_policy in config/acme",
+        ));
     }
 
     summary.insert("account".to_owned(), account.id.as_str().into());

@@ -91,7 +91,11 @@ impl Directory {
 
 /// Creates a response with a JSON object.
 pub(super) fn json_response(status: u16, object: &Value) -> RawBody {
-    RawBody::new(status, "application/json", object.to_string().into_bytes())
+    RawBody::new(
+        status,
+        "application/json",
+        format!("{object}\n").into_bytes(),
+    )
 }
 
 /// Spends a nonce, which may be empty, and obtains the next one.

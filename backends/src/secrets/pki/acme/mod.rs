@@ -106,7 +106,7 @@ directories! {
 /// Returns whether a path has the form of an ACME request, whatever is mounted there. It reads no
 /// state, so it works on a sealed node and reveals no mount.
 pub fn is_protocol_path(path: &str) -> bool {
-    let segments: Vec<_> = split_segments(path).collect();
+    let segments: Vec<_> = split_segments(path.trim_end_matches('/')).collect();
     let patterns = || DEFAULT_DIRECTORY.iter().map(|endpoint| endpoint.path);
 
     // A mount comes first. One below `auth` is an auth method, whose logins have no token either.

@@ -68,7 +68,7 @@ impl ProblemKind {
             document["algorithms"] = algorithm_names().into();
         }
 
-        let body = document.to_string().into_bytes();
+        let body = format!("{document}\n").into_bytes();
         RawBody {
             retry_after_seconds: match status {
                 429 | 503 => RETRY_SECONDS,

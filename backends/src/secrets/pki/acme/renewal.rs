@@ -56,14 +56,15 @@ pub(super) fn read(request: &Request<'_>, _: &Directory) -> Result<RawBody, Prob
         return Err(unknown());
     }
 
+    // A deleted issuer may have been revoked, and has no CRL anyway.
+    let not_before = certificate.not_before.unwrap_or(0);
     let revoked_ms = match Revocation::load(request, &id.serial)? {
         Some(revocation) => revocation.revoked_at_ms,
         None => request
             .get::<Issuer>(&stored.issuer_id)?
-            .map_or(0, |issuer| issuer.revoked_at_ms),
+            .map_or(not_before * 1_000, |issuer| issuer.revoked_at_ms),
     };
 
-    let not_before = certificate.not_before.unwrap_or(0);
     let lifetime = certificate.not_after.saturating_sub(not_before);
     let [start, end] = match revoked_ms / 1_000 {
         0 => [64, 70].map(|percent| not_before + lifetime * percent / 100),

@@ -157,7 +157,10 @@ fn find_account(scope: &Scope<'_>, directory: &Directory, url: &str) -> Result<A
     let account = scope.get::<Account>(id)?;
     account
         .filter(|account| account.directory == directory.path)
-        .ok_or_else(|| ACCOUNT_DOES_NOT_EXIST.because("this directory has no such account"))
+        .ok_or_else(|| {
+            ACCOUNT_DOES_NOT_EXIST
+                .because("no such account; delete the client's stored one, and register again")
+        })
 }
 
 /// Verifies the signature only once, although a request can be planned several times.

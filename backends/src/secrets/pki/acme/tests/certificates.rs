@@ -175,5 +175,7 @@ fn renewal_is_due_after_two_thirds_or_at_once_after_a_revocation() {
 
     server.write("issuer/ca/revoke", json!({}));
     assert_eq!(server.renewal_window(&other), [-2, -1]);
+    server.0.delete("pki/issuer/ca").unwrap();
+    assert_eq!(server.renewal_window(&other), [-2, -1]);
     assert_eq!(server.get("acme/renewal-info/!").problem(), "malformed");
 }

@@ -210,6 +210,7 @@ fn thumbprint_has_only_the_required_members_in_order() {
 fn only_the_protocols_paths_count_as_acme() {
     for (path, expected) in [
         ("pki/acme/directory", true),
+        ("pki/acme/directory/", true),
         ("acme/team/ca/roles/web/acme/order/1/finalize", true),
         ("pki/acme/renewal-info/a.b", true),
         ("pki/acme/new-eab", false),
