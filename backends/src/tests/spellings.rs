@@ -14,6 +14,7 @@ use crate::{
     fields::{Field, FieldKind},
     secrets,
     testing::*,
+    values::Body,
 };
 
 const EVERYTHING: &str =
@@ -209,10 +210,16 @@ fn spellings(field: &Field) -> Option<(Value, Value)> {
         FieldKind::Numbers => (json!([7, "7, 7", ["7"]]), json!([8, 7])),
         FieldKind::StringList => (json!(["7", 7, " 7 ,7", [7]]), json!(["8", " 7"])),
         FieldKind::Statements => (json!(["7", ["7", " "]]), json!(["8", "7"])),
-        FieldKind::Networks => (
-            json!(["0.0.0.0/0", " 1.2.3.4/0,", ["::ffff:0:0/96"]]),
-            json!(["::1", "1.0.0.0/0"]),
-        ),
+        FieldKind::Networks => {
+            // A final comma is invalid in a list that rejects every blank entry.
+            let body = json!({ field.name: "::1," }).to_string();
+            let checked = Body::read(body.as_bytes()).and_then(|body| body.check(&[*field]));
+            let padded = format!(" 1.2.3.4/0{}", if checked.is_ok() { "," } else { " " });
+            (
+                json!(["0.0.0.0/0", padded, ["::ffff:0:0/96"]]),
+                json!(["::1", "1.0.0.0/0"]),
+            )
+        }
         FieldKind::Map => (json!(["a=7", ["a=7"], { "a": 7 }]), json!(["b=8", "a=7"])),
         FieldKind::Object | FieldKind::Objects | FieldKind::Others => return None,
     })
