@@ -1,7 +1,9 @@
 //! The ACME settings of a pki mount, which let clients get certificates without a token.
 
+use std::cmp::Ordering;
+
 use super::{
-    address::Address,
+    address::{Address, join},
     value::{Values, names},
 };
 
@@ -27,6 +29,12 @@ pub(crate) fn is_config(address: &Address) -> bool {
     address.r#type.resource.path == CONFIG
 }
 
+/// Returns the key of the settings that can expose an object, if it is a pki role.
+pub(crate) fn config_key(role: &Address) -> Option<String> {
+    let is_pki = role.r#type.backend.is_some_and(|one| one.name == "pki");
+    (is_pki && role.r#type.resource.parent() == Some("roles")).then(|| join(&role.mount, CONFIG))
+}
+
 /// What ACME clients can get from a mount. The default is nothing.
 #[derive(Default)]
 pub(crate) struct Exposure<'a> {
@@ -34,7 +42,7 @@ pub(crate) struct Exposure<'a> {
     pub roles: Vec<&'a str>,
     pub default_role: Option<&'a str>,
     /// The index in [`BINDINGS`].
-    pub laxness: usize,
+    laxness: usize,
 }
 
 impl<'a> Exposure<'a> {
@@ -60,10 +68,16 @@ impl<'a> Exposure<'a> {
         self.roles.contains(&"*") || self.roles.contains(&role)
     }
 
-    /// Returns whether this has a role that `other` lacks, or admits more clients to one.
+    /// Returns `Greater` if this admits more clients to a role than `other` does.
+    pub fn compare(&self, other: &Self, role: &str) -> Ordering {
+        let rank = |one: &Self| one.allows(role).then_some(one.laxness);
+        rank(self).cmp(&rank(other))
+    }
+
+    /// Returns whether this admits more clients to any role than `other` does.
     pub fn exceeds(&self, other: &Self) -> bool {
-        let is_wider = |role: &&str| !other.allows(role) || self.laxness > other.laxness;
-        self.roles.iter().any(is_wider)
+        let mut roles = self.roles.iter();
+        roles.any(|role| self.compare(other, role).is_gt())
     }
 
     pub fn binding(&self) -> &'static str {

@@ -183,12 +183,14 @@ fn phase(change: &Change, direction: Direction, callers: &BTreeSet<String>) -> P
     }
 }
 
-/// ACME clients lose a role before it changes, and gain one only afterwards.
-fn acme_phase(change: &Change) -> Phase {
-    let before = change.before.as_ref();
-    let old = before.map_or_default(|stored| Exposure::new(&stored.values));
-    let new = Exposure::new(&change.after);
+/// Returns what ACME clients can get before and after a change of the settings.
+fn exposures(change: &Change) -> [Exposure<'_>; 2] {
+    let before = change.before.as_ref().map(|stored| &stored.values);
+    [before, Some(&change.after)].map(|values| values.map_or_default(Exposure::new))
+}
 
+fn acme_phase(change: &Change) -> Phase {
+    let [old, new] = exposures(change);
     if old.exceeds(&new) && !new.exceeds(&old) {
         Phase::Losses
     } else {
@@ -207,7 +209,8 @@ fn mfa_phase(step: MfaStep) -> Phase {
     }
 }
 
-/// Returns the orderings without which the server, or the check for concurrent changes, fails.
+/// Returns the orderings without which the server or the check for concurrent changes fails, or ACME
+/// exposes a role.
 fn edges(changes: &[Change], dependencies: &Dependencies<'_>) -> Edges {
     let keys: Vec<_> = changes.iter().map(|change| change.address.key()).collect();
     let index_of: BTreeMap<_, _> = keys.iter().map(String::as_str).zip(0_usize..).collect();
@@ -301,6 +304,14 @@ fn edges(changes: &[Change], dependencies: &Dependencies<'_>) -> Edges {
             });
         edges[index]
             .extend(config.filter(|_| address.kind() == Kind::Plain && change.object.is_some()));
+
+        // ACME clients lose a role before it changes, and gain one only afterwards.
+        if let Some(&config) = acme::config_key(address).and_then(|key| index_of.get(&*key)) {
+            let [old, new] = exposures(&changes[config]);
+            let order = new.compare(&old, &address.name);
+            edges[index].extend(order.is_lt().then_some(config));
+            edges[config].extend(order.is_gt().then_some(index));
+        }
 
         edges[index].remove(&index);
     }

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use super::{Effect, engine::Engine, report::Line};
 use crate::{
     model::{
-        acme::{CONFIG, Exposure, is_config},
+        acme::{CONFIG, Exposure, config_key, is_config},
         address::{Address, join},
     },
     planning::diff::Change,
@@ -36,16 +36,14 @@ pub(super) fn changed(change: &Change, engine: &Engine<'_>) -> Vec<Line> {
         add(Effect::Loss, "can no longer get", role, "");
     }
     for role in &new.roles {
-        match (old.allows(role), new.laxness.cmp(&old.laxness)) {
-            (true, Ordering::Equal) => {}
-            (true, Ordering::Less) => add(Effect::Loss, "can now only get", role, new.binding()),
-            _ => add(Effect::Gain, "can now get", role, new.binding()),
+        match new.compare(&old, role) {
+            Ordering::Equal => {}
+            Ordering::Less => add(Effect::Loss, "can now only get", role, new.binding()),
+            Ordering::Greater => add(Effect::Gain, "can now get", role, new.binding()),
         }
     }
 
-    let r#type = change.address.r#type;
-    let is_role = r#type.backend.is_some_and(|one| one.name == "pki")
-        && r#type.resource.parent() == Some("roles");
+    let is_role = config_key(&change.address).is_some();
     if is_role && super::engines::changed(change).is_some_and(|one| one.1.effect != Effect::Loss) {
         if old.allows(name) && new.allows(name) {
             add(Effect::Unknown, "may get more", name, new.binding());

@@ -161,19 +161,27 @@ fn a_plan_reports_the_roles_and_bindings_that_change() {
 fn a_role_changes_while_clients_cannot_use_it() {
     let server = DevServer::start_empty();
     server.apply("", &files(WEB));
-    let settings_come_first = |config: &str| {
-        let output = server.apply("", config);
-        let [settings, role] = ["config/acme", "roles/db"].map(|path| {
-            output
-                .find(&format!("updated resource \"pki/{path}\""))
-                .unwrap()
+    let order = |flags: &str, config: &str| {
+        let output = server.apply(flags, config);
+        let writes = output.lines().filter_map(|line| {
+            let (_, path) = line.split_once("ed resource \"pki/")?;
+            path.trim_end_matches('"').rsplit('/').next()
         });
-        settings < role
+        writes.collect::<Vec<_>>().join(",")
     };
+    let allowing = |roles: &str| files(&format!(r#"enabled = true  allowed_roles = "{roles}""#));
 
-    let both = files(&format!(r#"{WEB}  allowed_roles = "web,db""#));
-    assert!(!settings_come_first(&both.replace("db.test", "a.db.test")));
-    assert!(settings_come_first(&files(WEB)));
+    let both = allowing("web,db").replace("db.test", "a.db.test");
+    assert_eq!(order("", &both), "db,acme");
+    assert_eq!(order("", &allowing("web")), "acme,db");
+
+    let swapped = allowing("db").replace(r#".test"]"#, r#".example"]"#);
+    assert_eq!(order("", &swapped), "db,acme,web");
+
+    let all = allowing("*").replace(r#".test"]"#, r#".example"]"#);
+    let without_web = all.lines().filter(|line| !line.contains("roles/web"));
+    let without_web = without_web.collect::<Vec<_>>().join("\n");
+    assert_eq!(order("-prune", &without_web), "web,acme");
 }
 
 #[test]
