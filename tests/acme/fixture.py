@@ -14,6 +14,8 @@ from zone import Zone
 
 NAME = f"app.{DOMAIN}"
 OTHER_NAME = f"db.{DOMAIN}"
+# All nodes append to this file in the cluster's directory.
+AUDIT_LOG = "audit.log"
 
 
 @functools.cache
@@ -22,6 +24,7 @@ def _cluster() -> Cluster:
     atexit.register(stack.close)
     cluster = Cluster(os.environ["TENURE_TEST_BINARY"], Path(stack.enter_context(tempfile.TemporaryDirectory())))
     stack.callback(cluster.stop)
+    cluster.settings["audit"] = {"file": {"file": {"options": {"file_path": str(cluster.home / AUDIT_LOG)}}}}
 
     cluster.start()
     return cluster
