@@ -58,7 +58,7 @@ impl Issuance {
 
         let mut role = directory.role.clone();
         role.allow_localhost = false;
-        // With ClientAuth, whoever controls a host could log in through cert auth.
+        // A certificate with ClientAuth could be used to log in through cert auth.
         if !directory.config.allow_role_ext_key_usage {
             role.server_flag = true;
             (
